@@ -81,5 +81,5 @@ func (c *Client) ListAccessLog(ctx context.Context, group string, q AccessLogQue
 	if q.Limit != 0 {
 		filters = append(filters, WithLimit(q.Limit))
 	}
-	return get[AccessLog](ctx, c, path("groups", group, "access-log"), append(filters, opts...))
+	return c.get[AccessLog](ctx, path("groups", group, "access-log"), append(filters, opts...))
 }

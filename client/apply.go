@@ -52,15 +52,15 @@ type ApplyRequest struct {
 
 // Plan returns what [Client.Apply] would do.
 func (c *Client) Plan(ctx context.Context, req ApplyRequest, opts ...Option) (*fsm.Plan, error) {
-	return send[fsm.Plan](ctx, c, http.MethodPost, path("plan"), req, opts)
+	return c.exchange[fsm.Plan](ctx, http.MethodPost, path("plan"), req, opts)
 }
 
 // Apply makes all changes of a request, or none. The answer has no items if an earlier attempt has made them.
 func (c *Client) Apply(ctx context.Context, req ApplyRequest, opts ...Option) (*fsm.Plan, error) {
-	return send[fsm.Plan](ctx, c, http.MethodPost, path("apply"), req, opts)
+	return c.exchange[fsm.Plan](ctx, http.MethodPost, path("apply"), req, opts)
 }
 
 // Export describes all resources that the token covers, as a request that changes nothing.
 func (c *Client) Export(ctx context.Context, opts ...Option) (*ApplyRequest, error) {
-	return get[ApplyRequest](ctx, c, path("export"), opts)
+	return c.get[ApplyRequest](ctx, path("export"), opts)
 }

@@ -17,13 +17,13 @@ const uploadTime = time.Hour
 func (c *Client) PutArtifact(ctx context.Context, digest, name string, content io.ReaderAt, size int64, opts ...Option) (*fsm.Artifact, error) {
 	opts = append(opts, c.slow, WithFilter("name", name), WithHeader("Content-Type", "application/octet-stream"),
 		func(r *request) { r.file = io.NewSectionReader(content, 0, size) })
-	return send[fsm.Artifact](ctx, c, http.MethodPut, path("artifacts", digest), nil, opts)
+	return c.exchange[fsm.Artifact](ctx, http.MethodPut, path("artifacts", digest), nil, opts)
 }
 
 // KeepArtifact has the effect of [Client.PutArtifact] for content that the cluster has. The
 // error has the code [fsm.NotFound] if it has to be uploaded.
 func (c *Client) KeepArtifact(ctx context.Context, digest string, opts ...Option) (*fsm.Artifact, error) {
-	return send[fsm.Artifact](ctx, c, http.MethodPost, path("artifacts", digest, "keep"), nil, append(opts, c.slow))
+	return c.exchange[fsm.Artifact](ctx, http.MethodPost, path("artifacts", digest, "keep"), nil, append(opts, c.slow))
 }
 
 // DeleteArtifact removes an artifact that no template version names.
@@ -33,7 +33,7 @@ func (c *Client) DeleteArtifact(ctx context.Context, digest string, opts ...Opti
 
 // ListArtifacts lists a page of the artifacts.
 func (c *Client) ListArtifacts(ctx context.Context, opts ...Option) (*List[fsm.Artifact], error) {
-	return get[List[fsm.Artifact]](ctx, c, path("artifacts"), opts)
+	return c.get[List[fsm.Artifact]](ctx, path("artifacts"), opts)
 }
 
 // slow gives a request the time of an upload.

@@ -106,7 +106,7 @@ func (q AuditQuery) options() []Option {
 
 // ListAudit lists records of the audit trail, newest first.
 func (c *Client) ListAudit(ctx context.Context, q AuditQuery, opts ...Option) (*AuditList, error) {
-	return get[AuditList](ctx, c, path("audit"), append(q.options(), opts...))
+	return c.get[AuditList](ctx, path("audit"), append(q.options(), opts...))
 }
 
 // verifyPatience is for nodes that read trails of 1 GiB.
@@ -114,5 +114,5 @@ const verifyPatience = 2 * time.Minute
 
 // VerifyAudit compares the audit trails of all nodes.
 func (c *Client) VerifyAudit(ctx context.Context, opts ...Option) (*AuditReport, error) {
-	return get[AuditReport](ctx, c, path("audit", "verify"), append(opts, func(r *request) { r.blocking = verifyPatience }))
+	return c.get[AuditReport](ctx, path("audit", "verify"), append(opts, func(r *request) { r.blocking = verifyPatience }))
 }

@@ -9,7 +9,7 @@ import (
 
 // Why explains the desired size of a group.
 func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Why, error) {
-	return get[fsm.Why](ctx, c, path("groups", group, "why"), opts)
+	return c.get[fsm.Why](ctx, path("groups", group, "why"), opts)
 }
 
 // ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".
@@ -35,7 +35,7 @@ func suspensionPath(group, policy string) string {
 
 // SuspendScaling suspends a policy. An empty policy means all of the group, an empty group all groups.
 func (c *Client) SuspendScaling(ctx context.Context, group, policy string, req SuspendRequest, opts ...Option) (*fsm.Suspension, error) {
-	return send[fsm.Suspension](ctx, c, http.MethodPut, suspensionPath(group, policy), req, opts)
+	return c.exchange[fsm.Suspension](ctx, http.MethodPut, suspensionPath(group, policy), req, opts)
 }
 
 // ResumeScaling ends what [Client.SuspendScaling] has begun with the same names.
@@ -46,5 +46,5 @@ func (c *Client) ResumeScaling(ctx context.Context, group, policy string, opts .
 
 // Suspensions lists those in force.
 func (c *Client) Suspensions(ctx context.Context, opts ...Option) (*List[fsm.Suspension], error) {
-	return get[List[fsm.Suspension]](ctx, c, path("autoscaler", "suspensions"), opts)
+	return c.get[List[fsm.Suspension]](ctx, path("autoscaler", "suspensions"), opts)
 }

@@ -162,12 +162,12 @@ type Advice struct {
 
 // Backtest plays a group's recorded load against its policies. It changes nothing.
 func (c *Client) Backtest(ctx context.Context, group string, req BacktestRequest, opts ...Option) (*Backtest, error) {
-	return send[Backtest](ctx, c, http.MethodPost, path("groups", group, "backtest"), req, append(opts, c.awaitBacktest))
+	return c.exchange[Backtest](ctx, http.MethodPost, path("groups", group, "backtest"), req, append(opts, c.awaitBacktest))
 }
 
 // Advise searches for better settings on a group's recorded load. It changes nothing.
 func (c *Client) Advise(ctx context.Context, group string, req AdviceRequest, opts ...Option) (*Advice, error) {
-	return send[Advice](ctx, c, http.MethodPost, path("groups", group, "advice"), req, append(opts, c.awaitBacktest))
+	return c.exchange[Advice](ctx, http.MethodPost, path("groups", group, "advice"), req, append(opts, c.awaitBacktest))
 }
 
 // awaitBacktest extends the default timeout, but not one that the caller has set.

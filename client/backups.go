@@ -291,5 +291,5 @@ func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer
 
 // SkipDump lets a group that awaits the dump of a backup serve with what its volumes have.
 func (c *Client) SkipDump(ctx context.Context, group string, opts ...Option) (*Done, error) {
-	return send[Done](ctx, c, http.MethodPost, path("groups", group, "skip-dump"), nil, opts)
+	return c.exchange[Done](ctx, http.MethodPost, path("groups", group, "skip-dump"), nil, opts)
 }

@@ -19,22 +19,22 @@ type BackupScheduleItem struct {
 
 // PutBackupSchedule creates or replaces a backup schedule.
 func (c *Client) PutBackupSchedule(ctx context.Context, b fsm.BackupSchedule, opts ...Option) (*fsm.BackupSchedule, error) {
-	return send[fsm.BackupSchedule](ctx, c, http.MethodPut, path("backup-schedules", b.Name), b, opts)
+	return c.exchange[fsm.BackupSchedule](ctx, http.MethodPut, path("backup-schedules", b.Name), b, opts)
 }
 
 // PatchBackupSchedule changes some fields of a backup schedule by a JSON merge patch.
 func (c *Client) PatchBackupSchedule(ctx context.Context, name string, fields any, opts ...Option) (*fsm.BackupSchedule, error) {
-	return patch[fsm.BackupSchedule](ctx, c, path("backup-schedules", name), fields, opts)
+	return c.patch[fsm.BackupSchedule](ctx, path("backup-schedules", name), fields, opts)
 }
 
 // GetBackupSchedule reads a backup schedule with its status.
 func (c *Client) GetBackupSchedule(ctx context.Context, name string, opts ...Option) (*fsm.BackupSchedule, error) {
-	return get[fsm.BackupSchedule](ctx, c, path("backup-schedules", name), opts)
+	return c.get[fsm.BackupSchedule](ctx, path("backup-schedules", name), opts)
 }
 
 // ListBackupSchedules lists the backup schedules with their next starts.
 func (c *Client) ListBackupSchedules(ctx context.Context, opts ...Option) (*List[BackupScheduleItem], error) {
-	return get[List[BackupScheduleItem]](ctx, c, path("backup-schedules"), opts)
+	return c.get[List[BackupScheduleItem]](ctx, path("backup-schedules"), opts)
 }
 
 // DeleteBackupSchedule removes a backup schedule. Its backups stay.
@@ -45,5 +45,5 @@ func (c *Client) DeleteBackupSchedule(ctx context.Context, name string, opts ...
 // RunBackupSchedule has a schedule save a backup now. It does not wait: the backup has ended when the
 // schedule's Status.Last has an ID above the revision that is returned.
 func (c *Client) RunBackupSchedule(ctx context.Context, name string, opts ...Option) (*fsm.BackupSchedule, error) {
-	return send[fsm.BackupSchedule](ctx, c, http.MethodPost, path("backup-schedules", name, "run"), nil, opts)
+	return c.exchange[fsm.BackupSchedule](ctx, http.MethodPost, path("backup-schedules", name, "run"), nil, opts)
 }

@@ -32,5 +32,5 @@ type BusyKey struct {
 // by their waiting time. WithLimit sets their number. It needs the right to read the keyspace GROUP-data.
 func (c *Client) BusiestDurableKeys(ctx context.Context, group, prefix string, opts ...Option) (*BusyKeys, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-busiest")
-	return get[BusyKeys](ctx, c, at, append([]Option{query("prefix", prefix)}, opts...))
+	return c.get[BusyKeys](ctx, at, append([]Option{query("prefix", prefix)}, opts...))
 }

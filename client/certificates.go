@@ -100,25 +100,25 @@ type ACMERequest struct {
 
 // ListCertificates lists a page of the certificates, including hosts that have none yet. The filter "group" selects those of one group.
 func (c *Client) ListCertificates(ctx context.Context, opts ...Option) (*List[Certificate], error) {
-	return get[List[Certificate]](ctx, c, path("certificates"), opts)
+	return c.get[List[Certificate]](ctx, path("certificates"), opts)
 }
 
 // GetCertificate reads the certificate of a host.
 func (c *Client) GetCertificate(ctx context.Context, host string, opts ...Option) (*Certificate, error) {
-	return get[Certificate](ctx, c, path("certificates", host), opts)
+	return c.get[Certificate](ctx, path("certificates", host), opts)
 }
 
 // RenewCertificate makes the leader order a host's certificate now, unless the CA has asked it to wait. It returns before the order ends.
 func (c *Client) RenewCertificate(ctx context.Context, host string, opts ...Option) (*Certificate, error) {
-	return send[Certificate](ctx, c, http.MethodPost, path("certificates", host, "renew"), nil, opts)
+	return c.exchange[Certificate](ctx, http.MethodPost, path("certificates", host, "renew"), nil, opts)
 }
 
 // ACME reads the ACME settings and the state of the account.
 func (c *Client) ACME(ctx context.Context, opts ...Option) (*ACMEStatus, error) {
-	return get[ACMEStatus](ctx, c, path("acme"), opts)
+	return c.get[ACMEStatus](ctx, path("acme"), opts)
 }
 
 // ConfigureACME changes the ACME settings. Doing so accepts the CA's terms of service.
 func (c *Client) ConfigureACME(ctx context.Context, req ACMERequest, opts ...Option) (*ACMEStatus, error) {
-	return send[ACMEStatus](ctx, c, http.MethodPost, path("acme"), req, opts)
+	return c.exchange[ACMEStatus](ctx, http.MethodPost, path("acme"), req, opts)
 }

@@ -54,17 +54,17 @@ type CostList struct {
 
 // Cost returns that of a group.
 func (c *Client) Cost(ctx context.Context, group string, opts ...Option) (*Cost, error) {
-	return get[Cost](ctx, c, path("groups", group, "cost"), opts)
+	return c.get[Cost](ctx, path("groups", group, "cost"), opts)
 }
 
 // Costs lists those of the groups that the token is for.
 func (c *Client) Costs(ctx context.Context, opts ...Option) (*List[Cost], error) {
-	return get[List[Cost]](ctx, c, path("costs"), opts)
+	return c.get[List[Cost]](ctx, path("costs"), opts)
 }
 
 // PoolCosts lists those of the node pools. A token that is limited to groups gets none.
 func (c *Client) PoolCosts(ctx context.Context, opts ...Option) ([]PoolCost, error) {
-	list, err := get[CostList](ctx, c, path("costs"), append([]Option{WithLimit(1)}, opts...))
+	list, err := c.get[CostList](ctx, path("costs"), append([]Option{WithLimit(1)}, opts...))
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ type Deployment struct {
 //
 // A cluster that has nodes of a release without this call returns [fsm.NotOffered], and has written nothing.
 func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {
-	done, err := send[Deployment](ctx, c, http.MethodPost, path("groups", group, "deploy"), req, opts)
+	done, err := c.exchange[Deployment](ctx, http.MethodPost, path("groups", group, "deploy"), req, opts)
 
 	p, isProblem := errors.AsType[*Problem](err)
 	if isProblem && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "`) { // every release words it so
@@ -73,5 +73,5 @@ func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, op
 // PlanDeploy returns what [Client.Deploy] would change, and changes nothing. It accepts [ScaleOn] and
 // [WithChangeVolumes]. Package artifact has Describe, which makes the request's Upload of a local path.
 func (c *Client) PlanDeploy(ctx context.Context, group string, req DeployPlanRequest, opts ...Option) (*fsm.Plan, error) {
-	return send[fsm.Plan](ctx, c, http.MethodPost, path("groups", group, "deploy", "plan"), req, opts)
+	return c.exchange[fsm.Plan](ctx, http.MethodPost, path("groups", group, "deploy", "plan"), req, opts)
 }

@@ -45,5 +45,5 @@ type DrainPending struct {
 
 // DrainStatus returns what the drain of a node still waits for.
 func (c *Client) DrainStatus(ctx context.Context, name string, opts ...Option) (*DrainStatus, error) {
-	return get[DrainStatus](ctx, c, path("nodes", name, "drain", "status"), opts)
+	return c.get[DrainStatus](ctx, path("nodes", name, "drain", "status"), opts)
 }

@@ -128,7 +128,7 @@ type DurableCounts struct {
 
 // CountDurableKeys counts the durable keys of each group. It needs no right to their data.
 func (c *Client) CountDurableKeys(ctx context.Context, opts ...Option) (*List[DurableCounts], error) {
-	return get[List[DurableCounts]](ctx, c, path("durable-counts"), opts)
+	return c.get[List[DurableCounts]](ctx, path("durable-counts"), opts)
 }
 
 // ListDurableKeys lists a group's durable keys that begin with a prefix, also after the group was deleted. It needs the
@@ -137,13 +137,13 @@ func (c *Client) CountDurableKeys(ctx context.Context, opts ...Option) (*List[Du
 // WithFilter("empty", "true") lists the keys that have nothing but receipts or waiting messages.
 func (c *Client) ListDurableKeys(ctx context.Context, group, prefix string, opts ...Option) (*List[DurableKey], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-keys")
-	return get[List[DurableKey]](ctx, c, at, append([]Option{query("prefix", prefix)}, opts...))
+	return c.get[List[DurableKey]](ctx, at, append([]Option{query("prefix", prefix)}, opts...))
 }
 
 // GetDurableKey reads a durable key with its alarm, and a page of the values whose names begin with a prefix.
 func (c *Client) GetDurableKey(ctx context.Context, group, key, prefix string, opts ...Option) (*DurableState, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-state")
-	return get[DurableState](ctx, c, at, append([]Option{query("key", key), query("prefix", prefix)}, opts...))
+	return c.get[DurableState](ctx, at, append([]Option{query("key", key), query("prefix", prefix)}, opts...))
 }
 
 // DroppedResponses counts the stored responses that were dropped.
@@ -158,5 +158,5 @@ type DroppedResponses struct {
 // request then gets only its status, and does not run again. It needs feature level 16, and is safe to repeat.
 func (c *Client) DropDurableResponses(ctx context.Context, group string, opts ...Option) (*DroppedResponses, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-responses")
-	return send[DroppedResponses](ctx, c, http.MethodDelete, at, nil, append([]Option{unkeyed}, opts...))
+	return c.exchange[DroppedResponses](ctx, http.MethodDelete, at, nil, append([]Option{unkeyed}, opts...))
 }

@@ -162,7 +162,7 @@ func (c *Client) tryDurableChanges(ctx context.Context, group string, changes []
 
 // postDurableChanges sends one request. Its problem has the code unknown_outcome if it got no response, and may have arrived.
 func (c *Client) postDurableChanges(ctx context.Context, group string, batch DurableChanges) ([]DurableChangeResult, *Problem) {
-	answer, err := send[List[DurableChangeResult]](ctx, c, http.MethodPost, path("keyspaces", fsm.DurableDataName(group), "durable-changes"), batch, nil)
+	answer, err := c.exchange[List[DurableChangeResult]](ctx, http.MethodPost, path("keyspaces", fsm.DurableDataName(group), "durable-changes"), batch, nil)
 	if err == nil && len(answer.Items) != len(batch.Items) {
 		return nil, invalid("the response has %d results for %d changes", len(answer.Items), len(batch.Items))
 	}
@@ -188,7 +188,7 @@ func (c *Client) postDurableChanges(ctx context.Context, group string, batch Dur
 // ListDurableMessages lists the waiting messages that a durable key has sent, by receiver and then in their order.
 func (c *Client) ListDurableMessages(ctx context.Context, group, key string, opts ...Option) (*List[DurableMessage], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-messages")
-	return get[List[DurableMessage]](ctx, c, at, append([]Option{query("key", key)}, opts...))
+	return c.get[List[DurableMessage]](ctx, at, append([]Option{query("key", key)}, opts...))
 }
 
 // ExportDurableKeys passes a group's durable keys that begin with a prefix to take, each with all its values at one moment.

@@ -54,5 +54,5 @@ type DurableResponse struct {
 // keyspace GROUP-data. It does not repeat a call that a node may have begun.
 func (c *Client) SendToDurableKeys(ctx context.Context, group string, r DurableRequest, opts ...Option) (*DurableResponses, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-requests")
-	return send[DurableResponses](ctx, c, http.MethodPost, at, r, append(opts, unkeyed, func(r *request) { r.blocking = durableSendTime }))
+	return c.exchange[DurableResponses](ctx, http.MethodPost, at, r, append(opts, unkeyed, func(r *request) { r.blocking = durableSendTime }))
 }

@@ -40,5 +40,5 @@ type DurableTask struct {
 // ListDurableTasks lists the unfinished tasks of a durable key, by ID.
 func (c *Client) ListDurableTasks(ctx context.Context, group, key string, opts ...Option) (*List[DurableTask], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-tasks")
-	return get[List[DurableTask]](ctx, c, at, append([]Option{query("key", key)}, opts...))
+	return c.get[List[DurableTask]](ctx, at, append([]Option{query("key", key)}, opts...))
 }

@@ -113,12 +113,12 @@ type SavedTurn struct {
 // read the keyspace GROUP-data.
 func (c *Client) ListDurableTurns(ctx context.Context, group, key string, opts ...Option) (*DurableTurns, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-turns")
-	return get[DurableTurns](ctx, c, at, append([]Option{query("key", key)}, opts...))
+	return c.get[DurableTurns](ctx, at, append([]Option{query("key", key)}, opts...))
 }
 
 // SaveDurableTurn returns the JSON of a failed turn, which may have secrets in its body, query and values. It needs the rights
 // to change the group's durable keys.
 func (c *Client) SaveDurableTurn(ctx context.Context, group, key, id string, opts ...Option) (*SavedTurn, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-saved-turn")
-	return send[SavedTurn](ctx, c, http.MethodPost, at, nil, append([]Option{query("key", key), query("id", id), unkeyed}, opts...))
+	return c.exchange[SavedTurn](ctx, http.MethodPost, at, nil, append([]Option{query("key", key), query("id", id), unkeyed}, opts...))
 }

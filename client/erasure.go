@@ -50,5 +50,5 @@ type ErasurePlace struct {
 // It needs the right to delete the keyspace GROUP-data, which need not exist any more.
 func (c *Client) EraseDeletedValues(ctx context.Context, group, id string, opts ...Option) (*Erasure, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-erasure")
-	return send[Erasure](ctx, c, http.MethodPost, at, nil, append([]Option{query("id", id), unkeyed}, opts...))
+	return c.exchange[Erasure](ctx, http.MethodPost, at, nil, append([]Option{query("id", id), unkeyed}, opts...))
 }

@@ -25,7 +25,7 @@ type DrainMove struct {
 
 // PreviewDrain returns what draining a node would do if every replacement became healthy. It changes nothing.
 func (c *Client) PreviewDrain(ctx context.Context, name string, opts ...Option) (*List[DrainMove], error) {
-	return get[List[DrainMove]](ctx, c, path("nodes", name, "drain"), opts)
+	return c.get[List[DrainMove]](ctx, path("nodes", name, "drain"), opts)
 }
 
 // CheckHistory lists the recent health check results of an instance.
@@ -53,5 +53,5 @@ type CheckResult struct {
 
 // ListInstanceChecks reads the last health checks of an instance from its node.
 func (c *Client) ListInstanceChecks(ctx context.Context, id string, opts ...Option) (*CheckHistory, error) {
-	return get[CheckHistory](ctx, c, path("instances", id, "checks"), opts)
+	return c.get[CheckHistory](ctx, path("instances", id, "checks"), opts)
 }

@@ -27,7 +27,7 @@ type HistoryImport struct {
 
 // Decision returns one decision of a group, with its record.
 func (c *Client) Decision(ctx context.Context, group string, id uint64, opts ...Option) (*fsm.Decision, error) {
-	return get[fsm.Decision](ctx, c, path("groups", group, "decisions", strconv.FormatUint(id, 10)), opts)
+	return c.get[fsm.Decision](ctx, path("groups", group, "decisions", strconv.FormatUint(id, 10)), opts)
 }
 
 // ExportHistory returns a group's past load and size as CSV. It takes [WithSince]
@@ -39,5 +39,5 @@ func (c *Client) ExportHistory(ctx context.Context, group string, opts ...Option
 // ImportHistory adds a CSV file to a group's history on all nodes. It replaces no minute that was measured.
 func (c *Client) ImportHistory(ctx context.Context, group string, csv []byte, opts ...Option) (*HistoryImport, error) {
 	opts = append(opts, c.slow, WithHeader("Content-Type", "text/csv"), withBody(csv))
-	return send[HistoryImport](ctx, c, http.MethodPost, path("groups", group, "history"), nil, opts)
+	return c.exchange[HistoryImport](ctx, http.MethodPost, path("groups", group, "history"), nil, opts)
 }

@@ -11,5 +11,5 @@ type ImageReport = fsm.ImageReport
 
 // GroupImage asks the nodes about the image of a group's current version.
 func (c *Client) GroupImage(ctx context.Context, group string, opts ...Option) (*ImageReport, error) {
-	return get[ImageReport](ctx, c, path("groups", group, "image"), opts)
+	return c.get[ImageReport](ctx, path("groups", group, "image"), opts)
 }

@@ -30,12 +30,12 @@ type NewInvitation struct {
 
 // CreateInvitation lets further machines join the cluster.
 func (c *Client) CreateInvitation(ctx context.Context, req InvitationRequest, opts ...Option) (*NewInvitation, error) {
-	return send[NewInvitation](ctx, c, http.MethodPost, path("invitations"), req, opts)
+	return c.exchange[NewInvitation](ctx, http.MethodPost, path("invitations"), req, opts)
 }
 
 // ListInvitations lists a page of the open invitations.
 func (c *Client) ListInvitations(ctx context.Context, opts ...Option) (*List[fsm.Invitation], error) {
-	return get[List[fsm.Invitation]](ctx, c, path("invitations"), opts)
+	return c.get[List[fsm.Invitation]](ctx, path("invitations"), opts)
 }
 
 // DeleteInvitation revokes an invitation.

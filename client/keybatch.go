@@ -42,5 +42,5 @@ type KeyBatchResult struct {
 
 // PutKeys writes a batch of keys. While a node runs an older version, the error has the code [fsm.NotOffered] or [fsm.NotFound].
 func (c *Client) PutKeys(ctx context.Context, keyspace string, batch KeyBatch, opts ...Option) (*KeyBatchResult, error) {
-	return send[KeyBatchResult](ctx, c, http.MethodPost, path("keyspaces", keyspace, "import"), batch, append(opts, unkeyed))
+	return c.exchange[KeyBatchResult](ctx, http.MethodPost, path("keyspaces", keyspace, "import"), batch, append(opts, unkeyed))
 }

@@ -80,7 +80,7 @@ func (c *Client) KeyspaceLoad(ctx context.Context, keyspace, by string, limit in
 	if limit > 0 {
 		opts = append(opts, query("limit", strconv.Itoa(limit)))
 	}
-	return get[KeyspaceLoad](ctx, c, path("keyspaces", keyspace, "load"), opts)
+	return c.get[KeyspaceLoad](ctx, path("keyspaces", keyspace, "load"), opts)
 }
 
 // RecoverKeyspace serves shards again whose replicas are lost, from the newest data that is left. It is refused while a node
@@ -89,7 +89,7 @@ func (c *Client) RecoverKeyspace(ctx context.Context, keyspace string, acceptLos
 	if acceptLoss {
 		opts = append(opts, query("acceptLoss", "true"))
 	}
-	return send[Recovered](ctx, c, http.MethodPost, path("keyspaces", keyspace, "recover"), nil, append(opts, unkeyed))
+	return c.exchange[Recovered](ctx, http.MethodPost, path("keyspaces", keyspace, "recover"), nil, append(opts, unkeyed))
 }
 
 // GetKey reads the value of a key in a keyspace whose data the nodes keep. It blocks with [WithChange], or with
@@ -115,7 +115,7 @@ func (c *Client) PutKey(ctx context.Context, keyspace, key string, value []byte,
 	if ttl != 0 {
 		opts = append(opts, query("ttl", ttl.String()))
 	}
-	return send[KeyInfo](ctx, c, http.MethodPut, path("keyspaces", keyspace, "keys", key), nil, append(opts, withBody(value), unkeyed))
+	return c.exchange[KeyInfo](ctx, http.MethodPut, path("keyspaces", keyspace, "keys", key), nil, append(opts, withBody(value), unkeyed))
 }
 
 // DeleteKey deletes a key; see [Client.PutKey].
@@ -125,5 +125,5 @@ func (c *Client) DeleteKey(ctx context.Context, keyspace, key string, opts ...Op
 
 // ListKeys lists keys with their values, in the order of the keys.
 func (c *Client) ListKeys(ctx context.Context, keyspace, prefix string, opts ...Option) (*List[KeyValue], error) {
-	return get[List[KeyValue]](ctx, c, path("keyspaces", keyspace, "keys"), append([]Option{query("prefix", prefix)}, opts...))
+	return c.get[List[KeyValue]](ctx, path("keyspaces", keyspace, "keys"), append([]Option{query("prefix", prefix)}, opts...))
 }

@@ -20,11 +20,11 @@ type LaunchRequest struct {
 
 // LaunchInstance raises a group's desired size by one, and returns the new instance before it has started.
 func (c *Client) LaunchInstance(ctx context.Context, group string, req LaunchRequest, opts ...Option) (*fsm.Instance, error) {
-	return send[fsm.Instance](ctx, c, http.MethodPost, path("groups", group, "instances"), req, opts)
+	return c.exchange[fsm.Instance](ctx, http.MethodPost, path("groups", group, "instances"), req, opts)
 }
 
 // LaunchStandaloneInstance launches an instance of a template in a new group of one, and returns it before it has started.
 // [Client.StopInstance] deletes that group.
 func (c *Client) LaunchStandaloneInstance(ctx context.Context, template string, req LaunchRequest, opts ...Option) (*fsm.Instance, error) {
-	return send[fsm.Instance](ctx, c, http.MethodPost, path("templates", template, "instances"), req, opts)
+	return c.exchange[fsm.Instance](ctx, http.MethodPost, path("templates", template, "instances"), req, opts)
 }

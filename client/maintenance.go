@@ -18,12 +18,12 @@ type MaintenanceRequest struct {
 
 // GetMaintenance reads a group's maintenance. The error is [fsm.NotFound] if there is none.
 func (c *Client) GetMaintenance(ctx context.Context, group string, opts ...Option) (*fsm.Maintenance, error) {
-	return get[fsm.Maintenance](ctx, c, path("groups", group, "maintenance"), opts)
+	return c.get[fsm.Maintenance](ctx, path("groups", group, "maintenance"), opts)
 }
 
 // StartMaintenance makes all proxies respond to a group's requests with 503, until [Client.EndMaintenance].
 func (c *Client) StartMaintenance(ctx context.Context, group string, req MaintenanceRequest, opts ...Option) (*fsm.Maintenance, error) {
-	return send[fsm.Maintenance](ctx, c, http.MethodPut, path("groups", group, "maintenance"), req, opts)
+	return c.exchange[fsm.Maintenance](ctx, http.MethodPut, path("groups", group, "maintenance"), req, opts)
 }
 
 // EndMaintenance routes a group's requests to its instances again. It also succeeds if the group is not in maintenance.

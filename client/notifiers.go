@@ -55,17 +55,17 @@ type NotifierEvent struct {
 
 // PutNotifier creates or replaces a notifier.
 func (c *Client) PutNotifier(ctx context.Context, n fsm.Notifier, opts ...Option) (*fsm.Notifier, error) {
-	return send[fsm.Notifier](ctx, c, http.MethodPut, path("notifiers", n.Name), n, opts)
+	return c.exchange[fsm.Notifier](ctx, http.MethodPut, path("notifiers", n.Name), n, opts)
 }
 
 // GetNotifier reads a notifier.
 func (c *Client) GetNotifier(ctx context.Context, name string, opts ...Option) (*fsm.Notifier, error) {
-	return get[fsm.Notifier](ctx, c, path("notifiers", name), opts)
+	return c.get[fsm.Notifier](ctx, path("notifiers", name), opts)
 }
 
 // ListNotifiers lists the notifiers with the state of their deliveries.
 func (c *Client) ListNotifiers(ctx context.Context, opts ...Option) (*List[NotifierItem], error) {
-	return get[List[NotifierItem]](ctx, c, path("notifiers"), opts)
+	return c.get[List[NotifierItem]](ctx, path("notifiers"), opts)
 }
 
 // DeleteNotifier removes a notifier with its undelivered events.
@@ -76,5 +76,5 @@ func (c *Client) DeleteNotifier(ctx context.Context, name string, opts ...Option
 // TestNotifier has the responding node send a test message and a heartbeat. A receiver that fails is
 // reported in the result, not as an error.
 func (c *Client) TestNotifier(ctx context.Context, name string, opts ...Option) (*NotifierTest, error) {
-	return send[NotifierTest](ctx, c, http.MethodPost, path("notifiers", name, "test"), nil, opts)
+	return c.exchange[NotifierTest](ctx, http.MethodPost, path("notifiers", name, "test"), nil, opts)
 }

@@ -17,5 +17,5 @@ type InstanceOutput struct {
 // GetInstanceOutput reads the last lines of an instance or a run from its node. It needs the same
 // right as [Client.InstanceLogs].
 func (c *Client) GetInstanceOutput(ctx context.Context, id string, opts ...Option) (*InstanceOutput, error) {
-	return get[InstanceOutput](ctx, c, path("instances", id, "output"), opts)
+	return c.get[InstanceOutput](ctx, path("instances", id, "output"), opts)
 }

@@ -48,22 +48,22 @@ const HiddenProviderError = "only admins can see this error"
 
 // PutPool creates or replaces a node pool.
 func (c *Client) PutPool(ctx context.Context, p fsm.NodePool, opts ...Option) (*fsm.NodePool, error) {
-	return send[fsm.NodePool](ctx, c, http.MethodPut, path("pools", p.Name), p, opts)
+	return c.exchange[fsm.NodePool](ctx, http.MethodPut, path("pools", p.Name), p, opts)
 }
 
 // PatchPool changes some fields of a node pool by a JSON merge patch.
 func (c *Client) PatchPool(ctx context.Context, name string, fields any, opts ...Option) (*fsm.NodePool, error) {
-	return patch[fsm.NodePool](ctx, c, path("pools", name), fields, opts)
+	return c.patch[fsm.NodePool](ctx, path("pools", name), fields, opts)
 }
 
 // GetPool reads a node pool with its machines, including those that were deleted recently.
 func (c *Client) GetPool(ctx context.Context, name string, opts ...Option) (*Pool, error) {
-	return get[Pool](ctx, c, path("pools", name), opts)
+	return c.get[Pool](ctx, path("pools", name), opts)
 }
 
 // ListPools lists the node pools with the machines that exist.
 func (c *Client) ListPools(ctx context.Context, opts ...Option) (*List[Pool], error) {
-	return get[List[Pool]](ctx, c, path("pools"), opts)
+	return c.get[List[Pool]](ctx, path("pools"), opts)
 }
 
 // DeletePool drains a pool's nodes and deletes their machines. It does not wait: the pool exists

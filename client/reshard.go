@@ -125,21 +125,21 @@ func (c *Client) ReshardKeyspace(ctx context.Context, keyspace string, shards in
 // Reshard gives a keyspace another layout while it serves. If the result [fsm.Keyspace.IsResharding], the cluster goes
 // on by itself, and [Client.ReshardStatus] has the progress. It may be repeated.
 func (c *Client) Reshard(ctx context.Context, keyspace string, req ReshardRequest, opts ...Option) (*fsm.Keyspace, error) {
-	return send[fsm.Keyspace](ctx, c, http.MethodPost, path("keyspaces", keyspace, "reshard"), req, append(opts, unkeyed))
+	return c.exchange[fsm.Keyspace](ctx, http.MethodPost, path("keyspaces", keyspace, "reshard"), req, append(opts, unkeyed))
 }
 
 // PlanReshard returns what [Client.Reshard] would do.
 func (c *Client) PlanReshard(ctx context.Context, keyspace string, req ReshardRequest, opts ...Option) (*ReshardPlan, error) {
-	return send[ReshardPlan](ctx, c, http.MethodPost, path("keyspaces", keyspace, "reshard", "plan"), req, append(opts, unkeyed))
+	return c.exchange[ReshardPlan](ctx, http.MethodPost, path("keyspaces", keyspace, "reshard", "plan"), req, append(opts, unkeyed))
 }
 
 // ReshardStatus reads the reshard that is under way, or else the last one.
 func (c *Client) ReshardStatus(ctx context.Context, keyspace string, opts ...Option) (*ReshardStatus, error) {
-	return get[ReshardStatus](ctx, c, path("keyspaces", keyspace, "reshard"), opts)
+	return c.get[ReshardStatus](ctx, path("keyspaces", keyspace, "reshard"), opts)
 }
 
 // AbortReshard stops a reshard and deletes what it has copied. It changes nothing if none is under way: the result's
 // Reshard says how the last one ended.
 func (c *Client) AbortReshard(ctx context.Context, keyspace string, opts ...Option) (*fsm.Keyspace, error) {
-	return send[fsm.Keyspace](ctx, c, http.MethodPost, path("keyspaces", keyspace, "reshard", "abort"), nil, opts)
+	return c.exchange[fsm.Keyspace](ctx, http.MethodPost, path("keyspaces", keyspace, "reshard", "abort"), nil, opts)
 }

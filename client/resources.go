@@ -19,11 +19,11 @@ func path(parts ...string) string {
 	return p
 }
 
-func get[T any](ctx context.Context, c *Client, p string, opts []Option) (*T, error) {
-	return send[T](ctx, c, http.MethodGet, p, nil, opts)
+func (c *Client) get[T any](ctx context.Context, p string, opts []Option) (*T, error) {
+	return c.exchange[T](ctx, http.MethodGet, p, nil, opts)
 }
 
-func send[T any](ctx context.Context, c *Client, method, p string, in any, opts []Option) (*T, error) {
+func (c *Client) exchange[T any](ctx context.Context, method, p string, in any, opts []Option) (*T, error) {
 	out := new(T)
 	if err := c.call(ctx, newRequest(method, p, opts), in, out); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func Pages[T any](ctx context.Context, list func(context.Context, ...Option) (*L
 
 // PutTemplate creates a template or makes its next version.
 func (c *Client) PutTemplate(ctx context.Context, t fsm.Template, opts ...Option) (*fsm.Template, error) {
-	v, err := send[TemplateView](ctx, c, http.MethodPut, path("templates", t.Name), ViewTemplate(&t), opts)
+	v, err := c.exchange[TemplateView](ctx, http.MethodPut, path("templates", t.Name), ViewTemplate(&t), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (c *Client) PutTemplate(ctx context.Context, t fsm.Template, opts ...Option
 // PatchTemplate makes a template's next version by changing some fields, by a
 // JSON merge patch.
 func (c *Client) PatchTemplate(ctx context.Context, name string, fields any, opts ...Option) (*fsm.Template, error) {
-	return patch[fsm.Template](ctx, c, path("templates", name), fields, opts)
+	return c.patch[fsm.Template](ctx, path("templates", name), fields, opts)
 }
 
 // GetTemplate reads a template's current version. Its variables are [Masked]
@@ -86,7 +86,7 @@ func (c *Client) GetTemplateVersion(ctx context.Context, name string, version in
 }
 
 func (c *Client) template(ctx context.Context, p string, opts []Option) (*fsm.Template, error) {
-	v, err := get[TemplateView](ctx, c, p, opts)
+	v, err := c.get[TemplateView](ctx, p, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +106,11 @@ func (c *Client) TemplateVersions(ctx context.Context, name string, opts ...Opti
 // DiffTemplate lists the fields that differ between two versions of a template.
 func (c *Client) DiffTemplate(ctx context.Context, name string, from, to int, opts ...Option) (*List[fsm.Difference], error) {
 	opts = append([]Option{query("from", strconv.Itoa(from)), query("to", strconv.Itoa(to))}, opts...)
-	return get[List[fsm.Difference]](ctx, c, path("templates", name, "diff"), opts)
+	return c.get[List[fsm.Difference]](ctx, path("templates", name, "diff"), opts)
 }
 
 func (c *Client) templates(ctx context.Context, p string, opts []Option) (*List[fsm.Template], error) {
-	page, err := get[List[TemplateView]](ctx, c, p, opts)
+	page, err := c.get[List[TemplateView]](ctx, p, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +127,9 @@ func (c *Client) DeleteTemplate(ctx context.Context, name string, opts ...Option
 }
 
 // patch changes some fields of a resource by a JSON merge patch (RFC 7396).
-func patch[T any](ctx context.Context, c *Client, p string, fields any, opts []Option) (*T, error) {
+func (c *Client) patch[T any](ctx context.Context, p string, fields any, opts []Option) (*T, error) {
 	opts = append([]Option{header("Content-Type", "application/merge-patch+json")}, opts...)
-	return send[T](ctx, c, http.MethodPatch, p, fields, opts)
+	return c.exchange[T](ctx, http.MethodPatch, p, fields, opts)
 }
 
 // PutGroup creates or replaces a group. Desired 0 leaves the size as it is, or
@@ -139,90 +139,90 @@ func (c *Client) PutGroup(ctx context.Context, g fsm.Group, opts ...Option) (*fs
 		fsm.Group
 		Desired int `json:"desired,omitempty"`
 	}{g, g.Desired}
-	return send[fsm.Group](ctx, c, http.MethodPut, path("groups", g.Name), in, opts)
+	return c.exchange[fsm.Group](ctx, http.MethodPut, path("groups", g.Name), in, opts)
 }
 
 // PatchGroup changes some fields of a group by a JSON merge patch.
 func (c *Client) PatchGroup(ctx context.Context, name string, fields any, opts ...Option) (*fsm.Group, error) {
-	return patch[fsm.Group](ctx, c, path("groups", name), fields, opts)
+	return c.patch[fsm.Group](ctx, path("groups", name), fields, opts)
 }
 
 // GetGroup reads a group.
 func (c *Client) GetGroup(ctx context.Context, name string, opts ...Option) (*fsm.Group, error) {
-	return get[fsm.Group](ctx, c, path("groups", name), opts)
+	return c.get[fsm.Group](ctx, path("groups", name), opts)
 }
 
 // ListGroups lists a page of groups, with the counts of their instances.
 func (c *Client) ListGroups(ctx context.Context, opts ...Option) (*List[GroupItem], error) {
-	return get[List[GroupItem]](ctx, c, path("groups"), opts)
+	return c.get[List[GroupItem]](ctx, path("groups"), opts)
 }
 
 // DeleteGroup drains a group's instances and then removes it.
 func (c *Client) DeleteGroup(ctx context.Context, name string, opts ...Option) (*fsm.Group, error) {
-	return send[fsm.Group](ctx, c, http.MethodDelete, path("groups", name), nil, opts)
+	return c.exchange[fsm.Group](ctx, http.MethodDelete, path("groups", name), nil, opts)
 }
 
 // ScaleGroup sets a group's desired size. [Meta].Warning names a policy that will override that size, and counts the sessions that end; see [Capture].
 func (c *Client) ScaleGroup(ctx context.Context, name string, req ScaleRequest, opts ...Option) (*fsm.Group, error) {
-	return send[fsm.Group](ctx, c, http.MethodPost, path("groups", name, "scale"), req, opts)
+	return c.exchange[fsm.Group](ctx, http.MethodPost, path("groups", name, "scale"), req, opts)
 }
 
 // RetryGroup ends a group's back-off: what is missing is launched now.
 func (c *Client) RetryGroup(ctx context.Context, name string, opts ...Option) (*fsm.Group, error) {
-	return send[fsm.Group](ctx, c, http.MethodPost, path("groups", name, "retry"), nil, opts)
+	return c.exchange[fsm.Group](ctx, http.MethodPost, path("groups", name, "retry"), nil, opts)
 }
 
 // GroupStatus reads what a group wants and has.
 func (c *Client) GroupStatus(ctx context.Context, name string, opts ...Option) (*GroupStatus, error) {
-	return get[GroupStatus](ctx, c, path("groups", name, "status"), opts)
+	return c.get[GroupStatus](ctx, path("groups", name, "status"), opts)
 }
 
 // Decisions lists a group's decisions, newest first.
 func (c *Client) Decisions(ctx context.Context, group string, opts ...Option) (*List[fsm.Decision], error) {
-	return get[List[fsm.Decision]](ctx, c, path("groups", group, "decisions"), opts)
+	return c.get[List[fsm.Decision]](ctx, path("groups", group, "decisions"), opts)
 }
 
 // AllActivities lists what was done to all groups, newest first. It has one page.
 func (c *Client) AllActivities(ctx context.Context, opts ...Option) (*List[fsm.Activity], error) {
-	return get[List[fsm.Activity]](ctx, c, path("activities"), opts)
+	return c.get[List[fsm.Activity]](ctx, path("activities"), opts)
 }
 
 // Activities lists what was done to a group, newest first.
 func (c *Client) Activities(ctx context.Context, group string, opts ...Option) (*List[fsm.Activity], error) {
-	return get[List[fsm.Activity]](ctx, c, path("groups", group, "activities"), opts)
+	return c.get[List[fsm.Activity]](ctx, path("groups", group, "activities"), opts)
 }
 
 // PushMetrics hands samples to the autoscaler.
 func (c *Client) PushMetrics(ctx context.Context, group string, req MetricsRequest, opts ...Option) (*Accepted, error) {
-	return send[Accepted](ctx, c, http.MethodPost, path("groups", group, "metrics"), req, opts)
+	return c.exchange[Accepted](ctx, http.MethodPost, path("groups", group, "metrics"), req, opts)
 }
 
 // SendHeartbeat says for an instance with a ttl check whether it can serve. Any
 // node takes it.
 func (c *Client) SendHeartbeat(ctx context.Context, instance string, beat Heartbeat, opts ...Option) (*HeartbeatTaken, error) {
-	return send[HeartbeatTaken](ctx, c, http.MethodPut, path("instances", instance, "health"), beat, opts)
+	return c.exchange[HeartbeatTaken](ctx, http.MethodPut, path("instances", instance, "health"), beat, opts)
 }
 
 // PutPolicy creates or replaces a policy of a group. EvaluationPeriods 0 means
 // the periods that it has, [fsm.UsualPeriods] for a new one, and Cooldown 0 means
 // [fsm.UsualCooldown].
 func (c *Client) PutPolicy(ctx context.Context, p fsm.Policy, opts ...Option) (*fsm.Policy, error) {
-	return send[fsm.Policy](ctx, c, http.MethodPut, path("groups", p.Group, "policies", p.Name), p, opts)
+	return c.exchange[fsm.Policy](ctx, http.MethodPut, path("groups", p.Group, "policies", p.Name), p, opts)
 }
 
 // PatchPolicy changes some fields of a policy by a JSON merge patch.
 func (c *Client) PatchPolicy(ctx context.Context, group, name string, fields any, opts ...Option) (*fsm.Policy, error) {
-	return patch[fsm.Policy](ctx, c, path("groups", group, "policies", name), fields, opts)
+	return c.patch[fsm.Policy](ctx, path("groups", group, "policies", name), fields, opts)
 }
 
 // GetPolicy reads a policy.
 func (c *Client) GetPolicy(ctx context.Context, group, name string, opts ...Option) (*fsm.Policy, error) {
-	return get[fsm.Policy](ctx, c, path("groups", group, "policies", name), opts)
+	return c.get[fsm.Policy](ctx, path("groups", group, "policies", name), opts)
 }
 
 // ListPolicies lists a group's policies.
 func (c *Client) ListPolicies(ctx context.Context, group string, opts ...Option) (*List[fsm.Policy], error) {
-	return get[List[fsm.Policy]](ctx, c, path("groups", group, "policies"), opts)
+	return c.get[List[fsm.Policy]](ctx, path("groups", group, "policies"), opts)
 }
 
 // DeletePolicy removes a policy.
@@ -233,58 +233,58 @@ func (c *Client) DeletePolicy(ctx context.Context, group, name string, opts ...O
 // ListInstances lists a page of instances; filter by group, node, state,
 // health, template or zone with [WithFilter].
 func (c *Client) ListInstances(ctx context.Context, opts ...Option) (*List[fsm.Instance], error) {
-	return get[List[fsm.Instance]](ctx, c, path("instances"), opts)
+	return c.get[List[fsm.Instance]](ctx, path("instances"), opts)
 }
 
 // GroupInstances lists a page of a group's instances, the oldest first.
 func (c *Client) GroupInstances(ctx context.Context, group string, opts ...Option) (*List[fsm.Instance], error) {
-	return get[List[fsm.Instance]](ctx, c, path("groups", group, "instances"), opts)
+	return c.get[List[fsm.Instance]](ctx, path("groups", group, "instances"), opts)
 }
 
 // GetInstance reads an instance.
 func (c *Client) GetInstance(ctx context.Context, id string, opts ...Option) (*fsm.Instance, error) {
-	return get[fsm.Instance](ctx, c, path("instances", id), opts)
+	return c.get[fsm.Instance](ctx, path("instances", id), opts)
 }
 
 // StopInstance drains an instance and then ends it. Its group launches
 // another one unless its desired size is lowered too.
 func (c *Client) StopInstance(ctx context.Context, id string, opts ...Option) (*fsm.Instance, error) {
-	return send[fsm.Instance](ctx, c, http.MethodDelete, path("instances", id), nil, opts)
+	return c.exchange[fsm.Instance](ctx, http.MethodDelete, path("instances", id), nil, opts)
 }
 
 // ProtectInstance keeps a scale-in or a rollout from ending an instance. It fails with a conflict if the instance drains already.
 func (c *Client) ProtectInstance(ctx context.Context, id string, req ProtectRequest, opts ...Option) (*fsm.Instance, error) {
-	return send[fsm.Instance](ctx, c, http.MethodPut, path("instances", id, "protection"), req, opts)
+	return c.exchange[fsm.Instance](ctx, http.MethodPut, path("instances", id, "protection"), req, opts)
 }
 
 // RenewProtection is [Client.ProtectInstance] for a worker: its result also says whether the group waits for the instance.
 func (c *Client) RenewProtection(ctx context.Context, id string, req ProtectRequest, opts ...Option) (*ProtectedInstance, error) {
-	return send[ProtectedInstance](ctx, c, http.MethodPut, path("instances", id, "protection"), req, opts)
+	return c.exchange[ProtectedInstance](ctx, http.MethodPut, path("instances", id, "protection"), req, opts)
 }
 
 // UnprotectInstance ends an instance's protection from scale-in and rollouts.
 func (c *Client) UnprotectInstance(ctx context.Context, id string, opts ...Option) (*fsm.Instance, error) {
-	return send[fsm.Instance](ctx, c, http.MethodDelete, path("instances", id, "protection"), nil, opts)
+	return c.exchange[fsm.Instance](ctx, http.MethodDelete, path("instances", id, "protection"), nil, opts)
 }
 
 // ListNodes lists the nodes.
 func (c *Client) ListNodes(ctx context.Context, opts ...Option) (*List[fsm.Node], error) {
-	return get[List[fsm.Node]](ctx, c, path("nodes"), opts)
+	return c.get[List[fsm.Node]](ctx, path("nodes"), opts)
 }
 
 // GetNode reads a node.
 func (c *Client) GetNode(ctx context.Context, name string, opts ...Option) (*fsm.Node, error) {
-	return get[fsm.Node](ctx, c, path("nodes", name), opts)
+	return c.get[fsm.Node](ctx, path("nodes", name), opts)
 }
 
 // DrainNode moves the instances of a node elsewhere and places none there.
 func (c *Client) DrainNode(ctx context.Context, name string, req DrainRequest, opts ...Option) (*fsm.Node, error) {
-	return send[fsm.Node](ctx, c, http.MethodPost, path("nodes", name, "drain"), req, opts)
+	return c.exchange[fsm.Node](ctx, http.MethodPost, path("nodes", name, "drain"), req, opts)
 }
 
 // UndrainNode lets a node take instances again.
 func (c *Client) UndrainNode(ctx context.Context, name string, opts ...Option) (*fsm.Node, error) {
-	return send[fsm.Node](ctx, c, http.MethodPost, path("nodes", name, "undrain"), nil, opts)
+	return c.exchange[fsm.Node](ctx, http.MethodPost, path("nodes", name, "undrain"), nil, opts)
 }
 
 // RemoveNode forgets a node for good. One that is alive is a Conflict, but with
@@ -300,27 +300,27 @@ func (c *Client) LeaveNode(ctx context.Context, name string, opts ...Option) err
 
 // AcknowledgeLoss ends the findings changes_lost and changes_in_doubt of a node. The files that it has saved stay.
 func (c *Client) AcknowledgeLoss(ctx context.Context, node string, opts ...Option) (*Done, error) {
-	return send[Done](ctx, c, http.MethodPost, path("nodes", node, "acknowledge"), nil, opts)
+	return c.exchange[Done](ctx, http.MethodPost, path("nodes", node, "acknowledge"), nil, opts)
 }
 
 // Cluster reads the cluster's status as the answering node sees it.
 func (c *Client) Cluster(ctx context.Context, opts ...Option) (*ClusterStatus, error) {
-	return get[ClusterStatus](ctx, c, path("cluster"), opts)
+	return c.get[ClusterStatus](ctx, path("cluster"), opts)
 }
 
 // TransferLeadership hands leadership to another node.
 func (c *Client) TransferLeadership(ctx context.Context, to string, opts ...Option) (*Done, error) {
-	return send[Done](ctx, c, http.MethodPost, path("cluster", "transfer-leadership"), TransferRequest{To: to}, opts)
+	return c.exchange[Done](ctx, http.MethodPost, path("cluster", "transfer-leadership"), TransferRequest{To: to}, opts)
 }
 
 // ListEvents lists the events that the answering node remembers, newest
 // first; filter by type, group, instance or node with [WithFilter].
 func (c *Client) ListEvents(ctx context.Context, opts ...Option) (*List[Event], error) {
-	return get[List[Event]](ctx, c, path("events"), opts)
+	return c.get[List[Event]](ctx, path("events"), opts)
 }
 
 // Ready asks the endpoints in turn whether they are ready; an endpoint that is
 // not ready is an error with its reasons.
 func (c *Client) Ready(ctx context.Context) (*Readiness, error) {
-	return get[Readiness](ctx, c, "/readyz", []Option{query("verbose", "true")})
+	return c.get[Readiness](ctx, "/readyz", []Option{query("verbose", "true")})
 }

@@ -31,17 +31,17 @@ type RunRequest struct {
 
 // StartRun has a command run once for a group. It does not wait for the end.
 func (c *Client) StartRun(ctx context.Context, group string, req RunRequest, opts ...Option) (*fsm.Run, error) {
-	return send[fsm.Run](ctx, c, http.MethodPost, path("groups", group, "runs"), req, opts)
+	return c.exchange[fsm.Run](ctx, http.MethodPost, path("groups", group, "runs"), req, opts)
 }
 
 // Runs lists a group's runs, newest first.
 func (c *Client) Runs(ctx context.Context, group string, opts ...Option) (*List[fsm.Run], error) {
-	return get[List[fsm.Run]](ctx, c, path("groups", group, "runs"), opts)
+	return c.get[List[fsm.Run]](ctx, path("groups", group, "runs"), opts)
 }
 
 // GetRun reads a run.
 func (c *Client) GetRun(ctx context.Context, group string, id int, opts ...Option) (*fsm.Run, error) {
-	return get[fsm.Run](ctx, c, path("groups", group, "runs", strconv.Itoa(id)), opts)
+	return c.get[fsm.Run](ctx, path("groups", group, "runs", strconv.Itoa(id)), opts)
 }
 
 // RunLogs reads the next part of a run's output, from a byte on. The caller closes it.
@@ -51,10 +51,10 @@ func (c *Client) RunLogs(ctx context.Context, r *fsm.Run, offset int64, opts ...
 
 // StopRun tells a run to end.
 func (c *Client) StopRun(ctx context.Context, group string, id int, opts ...Option) (*fsm.Run, error) {
-	return send[fsm.Run](ctx, c, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), "stop"), nil, opts)
+	return c.exchange[fsm.Run](ctx, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), "stop"), nil, opts)
 }
 
 // AnswerRun lets the rollout go on that asks about a run.
 func (c *Client) AnswerRun(ctx context.Context, group string, id int, answer fsm.RunAnswer, opts ...Option) (*fsm.Rollout, error) {
-	return send[fsm.Rollout](ctx, c, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), string(answer)), nil, opts)
+	return c.exchange[fsm.Rollout](ctx, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), string(answer)), nil, opts)
 }

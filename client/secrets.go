@@ -21,7 +21,7 @@ func (c *Client) PutSecret(ctx context.Context, name string, value []byte, opts 
 
 // ListSecrets lists a page of the secrets, without their values.
 func (c *Client) ListSecrets(ctx context.Context, opts ...Option) (*List[fsm.Secret], error) {
-	return get[List[fsm.Secret]](ctx, c, path("secrets"), opts)
+	return c.get[List[fsm.Secret]](ctx, path("secrets"), opts)
 }
 
 // DeleteSecret removes a secret that no template, service or notifier uses.
@@ -41,5 +41,5 @@ func (c *Client) CreateRecoveryKey(ctx context.Context, replace bool, opts ...Op
 	if replace {
 		opts = append(opts, WithFilter("replace", "true"))
 	}
-	return send[RecoveryKey](ctx, c, http.MethodPost, path("cluster", "recovery-key"), nil, opts)
+	return c.exchange[RecoveryKey](ctx, http.MethodPost, path("cluster", "recovery-key"), nil, opts)
 }

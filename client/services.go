@@ -12,14 +12,14 @@ const watchWait = 50 * time.Second
 
 // Services lists a page of the services: every group with what it offers.
 func (c *Client) Services(ctx context.Context, opts ...Option) (*List[ServiceSummary], error) {
-	return get[List[ServiceSummary]](ctx, c, path("services"), opts)
+	return c.get[List[ServiceSummary]](ctx, path("services"), opts)
 }
 
 // Service reads a service's endpoints; [WithPassing] leaves those that clients
 // should use. [WithIndex] blocks for a change of this service, after its own
 // index or after that of the log.
 func (c *Client) Service(ctx context.Context, group string, opts ...Option) (*ServiceView, error) {
-	return get[ServiceView](ctx, c, path("services", group), opts)
+	return c.get[ServiceView](ctx, path("services", group), opts)
 }
 
 // WithPassing keeps the endpoints that are healthy and not draining.

@@ -80,12 +80,12 @@ type SessionData struct {
 // RouteSession tells which instance serves a session, and places one that is
 // new. Sending it again changes nothing.
 func (c *Client) RouteSession(ctx context.Context, group, session string, opts ...Option) (*SessionRoute, error) {
-	return send[SessionRoute](ctx, c, http.MethodPost, path("groups", group, "sessions", session, "route"), nil, opts)
+	return c.exchange[SessionRoute](ctx, http.MethodPost, path("groups", group, "sessions", session, "route"), nil, opts)
 }
 
 // GetSession reads where a sticky session lives.
 func (c *Client) GetSession(ctx context.Context, group, session string, opts ...Option) (*Session, error) {
-	return get[Session](ctx, c, path("groups", group, "sessions", session), opts)
+	return c.get[Session](ctx, path("groups", group, "sessions", session), opts)
 }
 
 // DeleteSession forgets a sticky session.
@@ -95,7 +95,7 @@ func (c *Client) DeleteSession(ctx context.Context, group, session string, opts 
 
 // SessionStats counts a group's sessions.
 func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option) (*SessionStats, error) {
-	stats, err := get[SessionStats](ctx, c, path("groups", group, "sessions"), opts)
+	stats, err := c.get[SessionStats](ctx, path("groups", group, "sessions"), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (c *Client) PutSessionData(ctx context.Context, group, session string, data
 	if ttl != 0 {
 		opts = append(opts, query("ttl", ttl.String()))
 	}
-	return send[SessionDataInfo](ctx, c, http.MethodPut, path("groups", group, "sessions", session, "data"), nil, append(opts, withBody(data)))
+	return c.exchange[SessionDataInfo](ctx, http.MethodPut, path("groups", group, "sessions", session, "data"), nil, append(opts, withBody(data)))
 }
 
 // DeleteSessionData removes the data of a sticky or shared session.

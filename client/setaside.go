@@ -107,7 +107,7 @@ type SetAsideDiffLine struct {
 
 // ListSetAside lists the copies that the nodes have set aside: those of a keyspace, or with "" all.
 func (c *Client) ListSetAside(ctx context.Context, keyspace string, opts ...Option) (*SetAsideList, error) {
-	return get[SetAsideList](ctx, c, path("set-aside"), append([]Option{WithFilter("keyspace", keyspace)}, opts...))
+	return c.get[SetAsideList](ctx, path("set-aside"), append([]Option{WithFilter("keyspace", keyspace)}, opts...))
 }
 
 // DiffSetAside passes to take each key whose newest version in a keyspace's copies differs from the live one, and returns the
@@ -142,11 +142,11 @@ func (c *Client) DiffSetAside(ctx context.Context, keyspace string, take func(Se
 // AcknowledgeSetAside acknowledges a keyspace's copies, which ends its finding keys_lost, and returns all of them. A copy whose
 // verdict is pending stays as it is.
 func (c *Client) AcknowledgeSetAside(ctx context.Context, keyspace string, opts ...Option) (*SetAsideList, error) {
-	return send[SetAsideList](ctx, c, http.MethodPost, path("set-aside", keyspace, "acknowledge"), nil, append(opts, unkeyed))
+	return c.exchange[SetAsideList](ctx, http.MethodPost, path("set-aside", keyspace, "acknowledge"), nil, append(opts, unkeyed))
 }
 
 // DeleteSetAside deletes the files of a keyspace's copies, and returns the copies that are left: those whose verdict is pending, and
 // those with a loss that is not acknowledged.
 func (c *Client) DeleteSetAside(ctx context.Context, keyspace string, opts ...Option) (*SetAsideList, error) {
-	return send[SetAsideList](ctx, c, http.MethodDelete, path("set-aside", keyspace), nil, append(opts, unkeyed))
+	return c.exchange[SetAsideList](ctx, http.MethodDelete, path("set-aside", keyspace), nil, append(opts, unkeyed))
 }

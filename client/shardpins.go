@@ -23,7 +23,7 @@ func IfGeneration(generation uint64) Option {
 // PinShard pins a shard of a keyspace with owners to an instance. It returns before the present owner has released the
 // shard; [Client.GetShard] shows the handover.
 func (c *Client) PinShard(ctx context.Context, keyspace string, shard int, req PinRequest, opts ...Option) (*fsm.ShardView, error) {
-	return send[fsm.ShardView](ctx, c, http.MethodPut, path("keyspaces", keyspace, "shards", strconv.Itoa(shard), "pin"), req, opts)
+	return c.exchange[fsm.ShardView](ctx, http.MethodPut, path("keyspaces", keyspace, "shards", strconv.Itoa(shard), "pin"), req, opts)
 }
 
 // UnpinShard removes the pin of a shard, if it has one.

@@ -116,17 +116,17 @@ type ReleaseRequest struct {
 
 // PutKeyspace creates a keyspace, or changes what may change of it.
 func (c *Client) PutKeyspace(ctx context.Context, k fsm.Keyspace, opts ...Option) (*fsm.Keyspace, error) {
-	return send[fsm.Keyspace](ctx, c, http.MethodPut, path("keyspaces", k.Name), k, opts)
+	return c.exchange[fsm.Keyspace](ctx, http.MethodPut, path("keyspaces", k.Name), k, opts)
 }
 
 // GetKeyspace reads a keyspace.
 func (c *Client) GetKeyspace(ctx context.Context, name string, opts ...Option) (*fsm.Keyspace, error) {
-	return get[fsm.Keyspace](ctx, c, path("keyspaces", name), opts)
+	return c.get[fsm.Keyspace](ctx, path("keyspaces", name), opts)
 }
 
 // ListKeyspaces lists the keyspaces.
 func (c *Client) ListKeyspaces(ctx context.Context, opts ...Option) (*List[fsm.Keyspace], error) {
-	return get[List[fsm.Keyspace]](ctx, c, path("keyspaces"), opts)
+	return c.get[List[fsm.Keyspace]](ctx, path("keyspaces"), opts)
 }
 
 // DeleteKeyspace removes a keyspace. What the owners have stored is theirs.
@@ -136,31 +136,31 @@ func (c *Client) DeleteKeyspace(ctx context.Context, name string, opts ...Option
 
 // KeyspaceStatus reads how the shards of a keyspace are placed.
 func (c *Client) KeyspaceStatus(ctx context.Context, name string, opts ...Option) (*KeyspaceStatus, error) {
-	return get[KeyspaceStatus](ctx, c, path("keyspaces", name, "status"), opts)
+	return c.get[KeyspaceStatus](ctx, path("keyspaces", name, "status"), opts)
 }
 
 // ListShards lists the shards of a keyspace by their numbers.
 func (c *Client) ListShards(ctx context.Context, keyspace string, opts ...Option) (*List[fsm.ShardView], error) {
-	return get[List[fsm.ShardView]](ctx, c, path("keyspaces", keyspace, "shards"), opts)
+	return c.get[List[fsm.ShardView]](ctx, path("keyspaces", keyspace, "shards"), opts)
 }
 
 // GetShard reads one shard of a keyspace.
 func (c *Client) GetShard(ctx context.Context, keyspace string, shard int, opts ...Option) (*fsm.ShardView, error) {
-	return get[fsm.ShardView](ctx, c, path("keyspaces", keyspace, "shards", strconv.Itoa(shard)), opts)
+	return c.get[fsm.ShardView](ctx, path("keyspaces", keyspace, "shards", strconv.Itoa(shard)), opts)
 }
 
 // LookupKey finds the shard of a key, and its owner.
 func (c *Client) LookupKey(ctx context.Context, keyspace, key string, opts ...Option) (*fsm.ShardView, error) {
-	return get[fsm.ShardView](ctx, c, path("keyspaces", keyspace, "lookup"), append([]Option{query("key", key)}, opts...))
+	return c.get[fsm.ShardView](ctx, path("keyspaces", keyspace, "lookup"), append([]Option{query("key", key)}, opts...))
 }
 
 // InstanceShards reads which shards an instance owns; see [WithChange].
 func (c *Client) InstanceShards(ctx context.Context, instance string, opts ...Option) (*fsm.InstanceShards, error) {
-	return get[fsm.InstanceShards](ctx, c, path("instances", instance, "shards"), opts)
+	return c.get[fsm.InstanceShards](ctx, path("instances", instance, "shards"), opts)
 }
 
 // ReleaseShards gives up shards of an instance, and returns what it has left. It may be
 // repeated.
 func (c *Client) ReleaseShards(ctx context.Context, instance, keyspace string, req ReleaseRequest, opts ...Option) (*fsm.InstanceShards, error) {
-	return send[fsm.InstanceShards](ctx, c, http.MethodPost, path("instances", instance, "shards", keyspace, "release"), req, opts)
+	return c.exchange[fsm.InstanceShards](ctx, http.MethodPost, path("instances", instance, "shards", keyspace, "release"), req, opts)
 }

@@ -287,5 +287,5 @@ type StatusTotals struct {
 // Status reads the whole cluster's status as the answering node sees it. It
 // answers without a leader, too.
 func (c *Client) Status(ctx context.Context, opts ...Option) (*Status, error) {
-	return get[Status](ctx, c, path("status"), opts)
+	return c.get[Status](ctx, path("status"), opts)
 }

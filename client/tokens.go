@@ -44,12 +44,12 @@ type SignedIn struct {
 
 // CreateToken makes a token.
 func (c *Client) CreateToken(ctx context.Context, req TokenRequest, opts ...Option) (*NewToken, error) {
-	return send[NewToken](ctx, c, http.MethodPost, path("tokens"), req, opts)
+	return c.exchange[NewToken](ctx, http.MethodPost, path("tokens"), req, opts)
 }
 
 // ListTokens lists a page of the tokens.
 func (c *Client) ListTokens(ctx context.Context, opts ...Option) (*List[fsm.Token], error) {
-	return get[List[fsm.Token]](ctx, c, path("tokens"), opts)
+	return c.get[List[fsm.Token]](ctx, path("tokens"), opts)
 }
 
 // ResetAccess revokes all tokens and invitations, this client's included, and replaces the

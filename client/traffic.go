@@ -96,7 +96,7 @@ type Ejection struct {
 
 // Traffic reads the traffic of the last hour, from all nodes.
 func (c *Client) Traffic(ctx context.Context, opts ...Option) (*Traffic, error) {
-	return get[Traffic](ctx, c, path("traffic"), opts)
+	return c.get[Traffic](ctx, path("traffic"), opts)
 }
 
 // WithSince leaves out what came until a time. The zero time leaves out nothing.

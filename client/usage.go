@@ -77,16 +77,16 @@ type KeyspaceMemory struct {
 
 // ListKeyspaceUsage lists a page of the keyspaces, with their memory.
 func (c *Client) ListKeyspaceUsage(ctx context.Context, opts ...Option) (*List[KeyspaceMemory], error) {
-	return get[List[KeyspaceMemory]](ctx, c, path("usage", "keyspaces"), opts)
+	return c.get[List[KeyspaceMemory]](ctx, path("usage", "keyspaces"), opts)
 }
 
 // ListNodeUsage lists a page of the nodes, with their reserved and measured CPU and memory.
 func (c *Client) ListNodeUsage(ctx context.Context, opts ...Option) (*List[NodeUsage], error) {
-	return get[List[NodeUsage]](ctx, c, path("usage", "nodes"), opts)
+	return c.get[List[NodeUsage]](ctx, path("usage", "nodes"), opts)
 }
 
 // ListInstanceUsage lists a page of the instances, with their reserved and measured CPU and memory. It accepts the
 // filters of [Client.ListInstances].
 func (c *Client) ListInstanceUsage(ctx context.Context, opts ...Option) (*List[InstanceUsage], error) {
-	return get[List[InstanceUsage]](ctx, c, path("usage", "instances"), opts)
+	return c.get[List[InstanceUsage]](ctx, path("usage", "instances"), opts)
 }

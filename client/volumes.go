@@ -246,28 +246,28 @@ type RevertVolumesRequest struct {
 
 // ListVolumes lists a page of the volumes. The filter "group" selects those of one group, and "node" those with a directory on a node.
 func (c *Client) ListVolumes(ctx context.Context, opts ...Option) (*List[Volume], error) {
-	return get[List[Volume]](ctx, c, path("volumes"), opts)
+	return c.get[List[Volume]](ctx, path("volumes"), opts)
 }
 
 // GetVolume reads a volume.
 func (c *Client) GetVolume(ctx context.Context, group, name string, opts ...Option) (*Volume, error) {
-	return get[Volume](ctx, c, path("groups", group, "volumes", name), opts)
+	return c.get[Volume](ctx, path("groups", group, "volumes", name), opts)
 }
 
 // MoveVolume begins to move all volumes of a group, or resumes a failed move. It returns before the move ends.
 // It changes nothing if they are on that node already, or on their way there.
 func (c *Client) MoveVolume(ctx context.Context, group, name string, req MoveVolumeRequest, opts ...Option) (*Volume, error) {
-	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "move"), req, opts)
+	return c.exchange[Volume](ctx, http.MethodPost, path("groups", group, "volumes", name, "move"), req, opts)
 }
 
 // CancelVolumeMove gives up a move that has not switched to its target yet.
 func (c *Client) CancelVolumeMove(ctx context.Context, group, name string, opts ...Option) (*Volume, error) {
-	return send[Volume](ctx, c, http.MethodDelete, path("groups", group, "volumes", name, "move"), nil, opts)
+	return c.exchange[Volume](ctx, http.MethodDelete, path("groups", group, "volumes", name, "move"), nil, opts)
 }
 
 // DeleteVolume deletes the data of a volume and its retired copies. revision is that of the [Volume] that the user has confirmed.
 func (c *Client) DeleteVolume(ctx context.Context, group, name string, revision uint64, opts ...Option) (*Volume, error) {
-	return send[Volume](ctx, c, http.MethodDelete, path("groups", group, "volumes", name), nil, confirmed(revision, opts))
+	return c.exchange[Volume](ctx, http.MethodDelete, path("groups", group, "volumes", name), nil, confirmed(revision, opts))
 }
 
 // DeleteVolumeCopies deletes the retired copies of a volume on a node. revision is as for [Client.DeleteVolume].
@@ -281,19 +281,19 @@ func (c *Client) DeleteVolumeCopies(ctx context.Context, group, name, node strin
 // AbandonVolume gives up the data of a volume that is missing, or of all volumes of a group whose node is down.
 // The group then starts on new, empty volumes. revision is as for [Client.DeleteVolume].
 func (c *Client) AbandonVolume(ctx context.Context, group, name string, revision uint64, opts ...Option) (*Volume, error) {
-	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "abandon"), nil, confirmed(revision, opts))
+	return c.exchange[Volume](ctx, http.MethodPost, path("groups", group, "volumes", name, "abandon"), nil, confirmed(revision, opts))
 }
 
 // AdoptVolume makes a directory on a node the current copy of a volume that is missing or whose node is down.
 // revision is as for [Client.DeleteVolume].
 func (c *Client) AdoptVolume(ctx context.Context, group, name string, revision uint64, req AdoptVolumeRequest, opts ...Option) (*Volume, error) {
-	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "adopt"), req, confirmed(revision, opts))
+	return c.exchange[Volume](ctx, http.MethodPost, path("groups", group, "volumes", name, "adopt"), req, confirmed(revision, opts))
 }
 
 // RevertVolumes returns a group to its volumes from before a restore, and to their version. The present ones are kept
 // as copies. It returns the group's volumes before the instance is healthy. revision is as for [Client.DeleteVolume].
 func (c *Client) RevertVolumes(ctx context.Context, group string, revision uint64, req RevertVolumesRequest, opts ...Option) (*List[Volume], error) {
-	return send[List[Volume]](ctx, c, http.MethodPost, path("groups", group, "revert-volumes"), req, confirmed(revision, opts))
+	return c.exchange[List[Volume]](ctx, http.MethodPost, path("groups", group, "revert-volumes"), req, confirmed(revision, opts))
 }
 
 // WithChangeVolumes lets a write or a rollback of a group drop or remount a volume. No data is deleted.

@@ -5,17 +5,17 @@ import "time"
 // resetAccess revokes what a compromised machine may know. The leader's loops replace the keys, so that a new leader
 // continues where the last one stopped.
 func (tx *Tx) resetAccess() {
-	delPrefix(tx, &tx.State.Tokens, "")
+	tx.delPrefix(&tx.State.Tokens, "")
 	if tx.Level() < LevelSafeguards {
 		return
 	}
 
 	tx.sessions().DropCookieKeys()
 	for _, account := range collect(tx.ACMEAccounts.All()) {
-		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Exposed = true })
+		tx.edit(&tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Exposed = true })
 	}
 	for _, row := range collect(tx.Certificates.All()) {
-		edit(tx, &tx.State.Certificates, row, (*Certificate).abandonKeys)
+		tx.edit(&tx.State.Certificates, row, (*Certificate).abandonKeys)
 	}
 }
 

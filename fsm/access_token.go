@@ -196,7 +196,7 @@ func (c CreateToken) Apply(tx *Tx) (any, error) {
 	if tx.Tokens.Len() >= maxTokens {
 		return nil, Errorf(TooLarge, "tokens", "", "are %d already, which is the most", maxTokens).WithHint("delete some with `paceline token delete NAME`")
 	}
-	return put(tx, &tx.State.Tokens, &t), nil
+	return tx.put(&tx.State.Tokens, &t), nil
 }
 
 func (t *Token) check(ttl Duration) error {
@@ -233,6 +233,6 @@ func (c DeleteToken) Apply(tx *Tx) (any, error) {
 	if _, err := tx.Tokens.Lookup(c.Token); err != nil {
 		return nil, err
 	}
-	del(tx, &tx.State.Tokens, c.Token)
+	tx.del(&tx.State.Tokens, c.Token)
 	return nil, nil
 }

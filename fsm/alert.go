@@ -98,7 +98,7 @@ func (c RecordAlerts) Apply(tx *Tx) (any, error) {
 		if a, exists := tx.Alerts.Get(key); exists && a.Firing {
 			tx.notify(NotifyResolved, a)
 		}
-		del(tx, &tx.State.Alerts, key)
+		tx.del(&tx.State.Alerts, key)
 	}
 
 	counts := tx.CountAlerts()
@@ -128,7 +128,7 @@ func (tx *Tx) putAlert(a Alert, counts map[string]int) {
 	if a.Since.IsZero() {
 		a.Since = a.SeenAt
 	}
-	put(tx, &tx.State.Alerts, &a)
+	tx.put(&tx.State.Alerts, &a)
 	if a.Firing {
 		tx.notify(NotifyFiring, &a)
 	}

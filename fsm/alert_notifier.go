@@ -194,7 +194,7 @@ func (c PutNotifier) Apply(tx *Tx) (any, error) {
 
 	n.UpdatedAt = tx.Meta.Time
 	tx.created = !exists
-	row := put(tx, &tx.State.Notifiers, &n)
+	row := tx.put(&tx.State.Notifiers, &n)
 	tx.adjustOutbox(old, row)
 	return row, nil
 }
@@ -218,14 +218,14 @@ func (c DeleteNotifier) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	del(tx, &tx.State.Notifiers, n.Name)
+	tx.del(&tx.State.Notifiers, n.Name)
 	tx.dropUnusedOutboxes()
 	return nil, nil
 }
 
 // purgeNotifiers removes all notifiers.
 func (tx *Tx) purgeNotifiers() {
-	delPrefix(tx, &tx.State.Notifiers, "")
+	tx.delPrefix(&tx.State.Notifiers, "")
 	tx.dropUnusedOutboxes()
 }
 
@@ -236,7 +236,7 @@ func (tx *Tx) adoptRestoredNotifiers(before *State) {
 
 	for _, n := range collect(tx.Notifiers.All()) {
 		if n.ClusterID != tx.ClusterID() && !n.Paused {
-			n = edit(tx, &tx.State.Notifiers, n, func(n *Notifier) { n.Paused = true })
+			n = tx.edit(&tx.State.Notifiers, n, func(n *Notifier) { n.Paused = true })
 		}
 
 		old, existed := before.Notifiers.Get(n.Name)

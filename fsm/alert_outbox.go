@@ -83,11 +83,11 @@ func (tx *Tx) enqueue(notifier, eventType string, a *Alert) {
 	seq := tx.State.revision + 1
 	// The term keeps IDs apart after a recovery, which loses the end of the log and reuses its revisions.
 	id := xxh3.HashString(fmt.Sprintf("%s/%d/%d", tx.ClusterID(), tx.Meta.Term, seq))
-	put(tx, &tx.State.Outbox, &Notification{Notifier: notifier, Seq: seq, ID: fmt.Sprintf("%016x", id), Type: eventType, At: tx.Meta.Time, Alert: *a})
+	tx.put(&tx.State.Outbox, &Notification{Notifier: notifier, Seq: seq, ID: fmt.Sprintf("%016x", id), Type: eventType, At: tx.Meta.Time, Alert: *a})
 
 	state, _ := tx.NotifierStates.Get(notifier)
 	if state.Pending < MaxOutbox {
-		edit(tx, &tx.State.NotifierStates, state, func(s *NotifierState) { s.Pending++ })
+		tx.edit(&tx.State.NotifierStates, state, func(s *NotifierState) { s.Pending++ })
 		return
 	}
 
@@ -96,8 +96,8 @@ func (tx *Tx) enqueue(notifier, eventType string, a *Alert) {
 		oldest = key
 		break
 	}
-	del(tx, &tx.State.Outbox, oldest)
-	edit(tx, &tx.State.NotifierStates, state, func(s *NotifierState) { s.Dropped++ })
+	tx.del(&tx.State.Outbox, oldest)
+	tx.edit(&tx.State.NotifierStates, state, func(s *NotifierState) { s.Dropped++ })
 }
 
 // adjustOutbox follows a change of a notifier. Pausing empties its outbox, and a notifier that is new, resumed or
@@ -106,10 +106,10 @@ func (tx *Tx) adjustOutbox(old, n *Notifier) {
 	state, exists := tx.NotifierStates.Get(n.Name)
 	switch {
 	case !exists || n.Paused != old.Paused:
-		delPrefix(tx, &tx.State.Outbox, n.Name+"/")
-		put(tx, &tx.State.NotifierStates, &NotifierState{Notifier: n.Name, Generation: tx.State.revision + 1})
+		tx.delPrefix(&tx.State.Outbox, n.Name+"/")
+		tx.put(&tx.State.NotifierStates, &NotifierState{Notifier: n.Name, Generation: tx.State.revision + 1})
 	case n.HeartbeatURLSecret != old.HeartbeatURLSecret:
-		edit(tx, &tx.State.NotifierStates, state, func(s *NotifierState) { s.Heartbeats = DeliveryStatus{} })
+		tx.edit(&tx.State.NotifierStates, state, func(s *NotifierState) { s.Heartbeats = DeliveryStatus{} })
 	}
 
 	for _, a := range collect(tx.Alerts.All()) {
@@ -123,13 +123,13 @@ func (tx *Tx) adjustOutbox(old, n *Notifier) {
 func (tx *Tx) dropUnusedOutboxes() {
 	for _, name := range tx.NotifierStates.Keys("") {
 		if !tx.Notifiers.Has(name) {
-			del(tx, &tx.State.NotifierStates, name)
-			delPrefix(tx, &tx.State.Outbox, name+"/")
+			tx.del(&tx.State.NotifierStates, name)
+			tx.delPrefix(&tx.State.Outbox, name+"/")
 		}
 	}
 
 	if tx.Notifiers.Len() == 0 {
-		delPrefix(tx, &tx.State.Alerts, "")
+		tx.delPrefix(&tx.State.Alerts, "")
 	}
 }
 
@@ -181,7 +181,7 @@ func (c RecordDelivery) Apply(tx *Tx) (any, error) {
 		status.FailingSince = time.Time{}
 	}
 
-	put(tx, &tx.State.NotifierStates, &state)
+	tx.put(&tx.State.NotifierStates, &state)
 	return nil, nil
 }
 
@@ -189,7 +189,7 @@ func (tx *Tx) removeDelivered(state *NotifierState, c RecordDelivery) {
 	last := seqKey(c.Notifier, c.Through)
 	for _, key := range tx.Outbox.Keys(c.Notifier + "/") {
 		if key <= last {
-			del(tx, &tx.State.Outbox, key)
+			tx.del(&tx.State.Outbox, key)
 			state.Pending--
 		}
 	}

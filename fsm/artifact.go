@@ -189,7 +189,7 @@ func (tx *Tx) useOneArtifact(t *Template, digest string) error {
 		return Errorf(Invalid, "command", t.Command, "is not an executable in artifact %s", ShortDigest(a.Digest)).WithHint("%s", hint)
 	}
 	if !a.UnusedSince.IsZero() {
-		edit(tx, &tx.State.Artifacts, a, func(a *Artifact) { a.UnusedSince = time.Time{} })
+		tx.edit(&tx.State.Artifacts, a, func(a *Artifact) { a.UnusedSince = time.Time{} })
 	}
 	return nil
 }
@@ -229,7 +229,7 @@ func (c PutArtifact) Apply(tx *Tx) (any, error) {
 	if t := tx.caller; c.Sent && t != nil && len(t.Groups) > 0 && !slices.Contains(a.Senders, t.Actor()) {
 		a.Senders = append([]string{t.Actor()}, a.Senders[:min(len(a.Senders), maxSenders-1)]...)
 	}
-	return put(tx, &tx.State.Artifacts, &a), nil
+	return tx.put(&tx.State.Artifacts, &a), nil
 }
 
 // AdmitArtifact returns the error that [PutArtifact] would give to an actor because of a limit.
@@ -280,7 +280,7 @@ func (c DeleteArtifact) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "artifact", ShortDigest(c.Digest), "is used by a version of template %s", users[0]).
 			WithHint("delete the template first; versions that are kept for a rollback count, too")
 	}
-	del(tx, &tx.State.Artifacts, c.Digest)
+	tx.del(&tx.State.Artifacts, c.Digest)
 	return nil, nil
 }
 
@@ -311,7 +311,7 @@ func (c ReportArtifacts) Apply(tx *Tx) (any, error) {
 			nodes = append(nodes, c.Node)
 		}
 		if nodes = tx.knownNodes(nodes); !slices.Equal(nodes, a.Nodes) {
-			edit(tx, &tx.State.Artifacts, a, func(a *Artifact) { a.Nodes = nodes })
+			tx.edit(&tx.State.Artifacts, a, func(a *Artifact) { a.Nodes = nodes })
 		}
 	}
 	return nil, nil
@@ -353,10 +353,10 @@ func (SweepArtifacts) Name() string { return "SweepArtifacts" }
 func (SweepArtifacts) Apply(tx *Tx) (any, error) {
 	changed, expired := tx.ArtifactSweep(tx.Meta.Time)
 	for _, a := range changed {
-		put(tx, &tx.State.Artifacts, a)
+		tx.put(&tx.State.Artifacts, a)
 	}
 	for _, digest := range expired {
-		del(tx, &tx.State.Artifacts, digest)
+		tx.del(&tx.State.Artifacts, digest)
 	}
 	return nil, nil
 }

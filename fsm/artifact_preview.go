@@ -29,7 +29,7 @@ func (s *State) assuming(actor string, uploads ...Artifact) (*State, error) {
 
 		// It also replaces the row of another team, whose executables an error would list.
 		upload.Senders = []string{actor}
-		put(tx, &tx.State.Artifacts, &upload)
+		tx.put(&tx.State.Artifacts, &upload)
 	}
 	return tx.State, nil
 }

@@ -207,9 +207,9 @@ func (tx *Tx) record(group string, a Activity) {
 		a.ID = last.ID + 1
 		break
 	}
-	put(tx, &tx.State.Activities, &a)
+	tx.put(&tx.State.Activities, &a)
 	if a.ID > ActivitiesKept {
-		del(tx, &tx.State.Activities, seqKey(group, a.ID-ActivitiesKept))
+		tx.del(&tx.State.Activities, seqKey(group, a.ID-ActivitiesKept))
 	}
 }
 
@@ -237,7 +237,7 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 	if m, ok := tx.Memories.Get(d.Group); ok && m.Last.isOfRound() {
 		return nil, Errorf(Conflict, "group", d.Group, "was evaluated again meanwhile")
 	}
-	del(tx, &tx.State.Memories, d.Group)
+	tx.del(&tx.State.Memories, d.Group)
 	g, err := tx.Groups.Lookup(d.Group)
 	if err != nil {
 		return nil, err
@@ -259,9 +259,9 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 	for _, metric := range sortedKeys(d.Metrics) {
 		tx.sample(d.Group, metric, Sample{At: d.At, Value: d.Metrics[metric]})
 	}
-	row := put(tx, &tx.State.Decisions, &d)
+	row := tx.put(&tx.State.Decisions, &d)
 	if d.ID > singleDecisionsKept {
-		del(tx, &tx.State.Decisions, seqKey(d.Group, d.ID-singleDecisionsKept))
+		tx.del(&tx.State.Decisions, seqKey(d.Group, d.ID-singleDecisionsKept))
 	}
 	return row, nil
 }
@@ -280,7 +280,7 @@ func (tx *Tx) trigger(d *Decision) {
 	}
 	for _, name := range names {
 		if p, ok := tx.Policies.Get(d.Group + "/" + name); ok {
-			edit(tx, &tx.State.Policies, p, func(p *Policy) { p.LastTriggeredAt = tx.Meta.Time })
+			tx.edit(&tx.State.Policies, p, func(p *Policy) { p.LastTriggeredAt = tx.Meta.Time })
 		}
 	}
 }
@@ -293,7 +293,7 @@ func (tx *Tx) sample(group, metric string, s Sample) {
 		w.Samples = append(make([]Sample, 0, len(keep)+1), keep...)
 	}
 	w.Samples = append(w.Samples, s)
-	put(tx, &tx.State.Windows, w)
+	tx.put(&tx.State.Windows, w)
 }
 
 // fence refuses a control loop's proposal that was made under another term

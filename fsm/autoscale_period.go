@@ -36,7 +36,7 @@ func (tx *Tx) endPeriod(old *Policy) {
 	}
 
 	before := int(m.Last.Findings[at].Carry[0]) - 1
-	edit(tx, &tx.State.Memories, m, func(m *Memory) {
+	tx.edit(&tx.State.Memories, m, func(m *Memory) {
 		m.Last.Findings = slices.Clone(m.Last.Findings)
 		m.Last.Findings[at].Carry[0] = 0
 		if old.Schedule.HasMoved(before, m.Last.To) {
@@ -63,7 +63,7 @@ func (tx *Tx) keepSize(group string) {
 		return
 	}
 
-	edit(tx, &tx.State.Memories, m, func(m *Memory) {
+	tx.edit(&tx.State.Memories, m, func(m *Memory) {
 		m.Last.Findings = findings
 		m.Last.EndedPeriod = EndedPeriod{}
 	})

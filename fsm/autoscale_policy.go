@@ -303,7 +303,7 @@ func (c PutPolicy) Apply(tx *Tx) (any, error) {
 		tx.forgetFinding(&p)
 	}
 	tx.created = !exists
-	return put(tx, &tx.State.Policies, &p), nil
+	return tx.put(&tx.State.Policies, &p), nil
 }
 
 // lastScaledBy is when a policy of this name last changed the group's size, so
@@ -337,8 +337,8 @@ func (c DeletePolicy) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRevision("policy", key, c.IfRevision, p.Revision); err != nil {
 		return nil, err
 	}
-	del(tx, &tx.State.Policies, key)
-	del(tx, &tx.State.Suspensions, key)
+	tx.del(&tx.State.Policies, key)
+	tx.del(&tx.State.Suspensions, key)
 	tx.endPeriod(p)
 	tx.forgetFinding(p)
 	return p, nil

@@ -71,7 +71,7 @@ func (tx *Tx) recordEvaluation(group string, e *Evaluation, cause string, seen u
 	}
 	for _, p := range b.Policies {
 		if e.triggers(p.Name) {
-			edit(tx, &tx.State.Policies, p, func(p *Policy) { p.LastTriggeredAt = tx.Meta.Time })
+			tx.edit(&tx.State.Policies, p, func(p *Policy) { p.LastTriggeredAt = tx.Meta.Time })
 		}
 	}
 	if !e.Repeats(&b.Memory.Last) {
@@ -79,7 +79,7 @@ func (tx *Tx) recordEvaluation(group string, e *Evaluation, cause string, seen u
 	}
 	m := b.Memory
 	m.remember(&b, e)
-	put(tx, &tx.State.Memories, &m)
+	tx.put(&tx.State.Memories, &m)
 	return true
 }
 
@@ -93,7 +93,7 @@ func (tx *Tx) addDecision(group string, b Basis, e *Evaluation, cause string) {
 	tx.putDecision(&Decision{
 		ID: b.Memory.Evaluations + 1, Group: group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Reason: cause, Record: &Record{b, *e},
 	})
-	delPrefix(tx, &tx.State.Windows, group+"/")
+	tx.delPrefix(&tx.State.Windows, group+"/")
 }
 
 // addOutsideChange lists a change of size by a user or a request among the decisions, if the group has had policies.
@@ -102,16 +102,16 @@ func (tx *Tx) addOutsideChange(g *Group, to int, cause string) {
 	if !ok || to == g.Desired {
 		return
 	}
-	m = edit(tx, &tx.State.Memories, m, func(m *Memory) { m.Evaluations++ })
+	m = tx.edit(&tx.State.Memories, m, func(m *Memory) { m.Evaluations++ })
 	tx.putDecision(&Decision{ID: m.Evaluations, Group: g.Name, At: tx.Meta.Time, From: g.Desired, To: to, Reason: cause})
 }
 
 // putDecision stores a decision and drops the oldest.
 func (tx *Tx) putDecision(d *Decision) {
-	put(tx, &tx.State.Decisions, d)
+	tx.put(&tx.State.Decisions, d)
 	keys := tx.Decisions.Keys(d.Group + "/")
 	for _, key := range keys[:max(0, len(keys)-DecisionsKept)] {
-		del(tx, &tx.State.Decisions, key)
+		tx.del(&tx.State.Decisions, key)
 	}
 }
 
@@ -147,25 +147,25 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	if hasOverload && e.Rules != 0 {
 		p.overload(e)
 	}
-	packEach(p, &e.Readings, readings, func(r *Reading) {
+	p.packEach(&e.Readings, readings, func(r *Reading) {
 		if !finite(r.Value) || !finite(r.Total) {
 			r = &Reading{Metric: r.Metric, Problem: "it is not a finite number"}
 		}
 		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem, &r.Warning, &r.Repeated, &r.Shared, &r.Saturated, &r.Every,
 			&r.Newest, &r.Others)
 	})
-	packEach(p, &e.Findings, findings, func(f *Finding) {
+	p.packEach(&e.Findings, findings, func(f *Finding) {
 		hasGrowth := f.Growth != Growth{}
 		p.record(&f.Policy, (*string)(&f.Verdict), &f.Size, &f.Load, &f.Carry[0], &f.Carry[1], &f.Breaches, &f.Since, &hasGrowth)
 		if hasGrowth {
 			p.growth(&f.Growth)
 		}
 	})
-	packEach(p, &e.Clamps, clamps, func(c *Clamp) { p.record(&c.Limit, &c.From, &c.To) })
-	packEach(p, &e.Forecasts, forecasts, func(f *Forecast) { p.record(&f.Policy, &f.Load) })
+	p.packEach(&e.Clamps, clamps, func(c *Clamp) { p.record(&c.Limit, &c.From, &c.To) })
+	p.packEach(&e.Forecasts, forecasts, func(f *Forecast) { p.record(&f.Policy, &f.Load) })
 }
 
-func packEach[T any](p *packer, list *[]T, n int, pack func(*T)) {
+func (p *packer) packEach[T any](list *[]T, n int, pack func(*T)) {
 	if p.unpacks && n != 0 {
 		*list = make([]T, p.below(float64(n), len(p.round.Numbers)+1))
 	}

@@ -237,7 +237,7 @@ func (tx *Tx) forgetFinding(p *Policy) {
 	if !ok {
 		m = new(tx.memoryOfDecisions(p.Group))
 	}
-	edit(tx, &tx.State.Memories, m, func(m *Memory) {
+	tx.edit(&tx.State.Memories, m, func(m *Memory) {
 		m.Last.Findings = slices.Clone(m.Last.Findings)
 		for k, f := range m.Last.Findings {
 			if f.Policy != p.Name {

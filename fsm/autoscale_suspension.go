@@ -52,7 +52,7 @@ func (c SuspendScaling) Apply(tx *Tx) (any, error) {
 	if c.For > 0 {
 		s.Until = s.Since.Add(c.For.Std())
 	}
-	return put(tx, &tx.State.Suspensions, s), nil
+	return tx.put(&tx.State.Suspensions, s), nil
 }
 
 // checkScope refuses a group or policy that is named and does not exist.
@@ -84,5 +84,5 @@ func (c ResumeScaling) Apply(tx *Tx) (any, error) {
 	if !ok || !s.InForce(tx.Meta.Time) {
 		return nil, Errorf(NotFound, "suspension", "", "of exactly this scope does not exist").WithHint("a wider one may be in force: paceline autoscaler suspensions")
 	}
-	return edit(tx, &tx.State.Suspensions, s, func(s *Suspension) { s.Until = tx.Meta.Time }), nil
+	return tx.edit(&tx.State.Suspensions, s, func(s *Suspension) { s.Until = tx.Meta.Time }), nil
 }

@@ -204,7 +204,7 @@ func (c RequestBackup) Apply(tx *Tx) (any, error) {
 	if err := cmp.Or(tx.requireBackupAdmin(c.Schedule), err); err != nil {
 		return nil, err
 	}
-	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) { b.Status.RequestedAt = tx.Meta.Time }), nil
+	return tx.edit(&tx.State.BackupSchedules, b, func(b *BackupSchedule) { b.Status.RequestedAt = tx.Meta.Time }), nil
 }
 
 // StartBackupAttempt records that the leader starts to save a backup.
@@ -246,7 +246,7 @@ func (c StartBackupAttempt) Apply(tx *Tx) (any, error) {
 		}
 	}
 
-	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
+	return tx.edit(&tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.Running = attempt
 		b.Status.RequestedAt = time.Time{}
 		if !c.DueAt.IsZero() {
@@ -284,7 +284,7 @@ func (c EndBackupAttempt) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, nounBackupSchedule, b.Name, "is not running attempt %d", c.Attempt)
 	}
 
-	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
+	return tx.edit(&tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.end(tx.Meta.Time, outcome)
 		b.Status.count()
 		if tx.Level() >= LevelSafeguards {
@@ -313,7 +313,7 @@ func (c RecordBackupRetention) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
+	tx.edit(&tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.Files = slices.DeleteFunc(slices.Clone(b.Status.Files), func(f BackupFile) bool { return slices.Contains(c.Gone, f.Name) })
 		b.Status.Leftovers = slices.DeleteFunc(slices.Clone(b.Status.Leftovers), func(suffix string) bool { return slices.Contains(c.Cleared, suffix) })
 		b.Status.RetentionError = boundedText(c.Error, maxBackupText)

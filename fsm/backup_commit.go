@@ -99,7 +99,7 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 	}
 
 	if info, exists := tx.Clusters.Get(clusterKey); exists {
-		edit(tx, &tx.State.Clusters, info, func(info *ClusterInfo) {
+		tx.edit(&tx.State.Clusters, info, func(info *ClusterInfo) {
 			info.Restored = RestoredBackup{Backup: c.Backup, Attempt: c.Attempt, At: tx.Meta.Time}
 		})
 	}

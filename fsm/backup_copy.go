@@ -156,7 +156,7 @@ func (c CreateCopy) putTemplate(tx *Tx) error {
 		t.RegistrySecret = own(t.RegistrySecret)
 	}
 
-	put(tx, &tx.State.Templates, t)
+	tx.put(&tx.State.Templates, t)
 	return tx.checkLaunchable(Release{Template: t.Name, Version: t.Version})
 }
 
@@ -228,8 +228,8 @@ func (tx *Tx) deleteCopy(vs *VolumeSet) (*VolumeSet, error) {
 
 // removeCopy follows the removal of a copy's group.
 func (tx *Tx) removeCopy(name string) {
-	del(tx, &tx.State.Templates, name)
-	delPrefix(tx, &tx.State.Secrets, name+"/")
+	tx.del(&tx.State.Templates, name)
+	tx.delPrefix(&tx.State.Secrets, name+"/")
 	tx.deleteCopyVolumes(name)
 }
 
@@ -275,8 +275,8 @@ func (s *State) WithoutCopies() *State {
 	for _, name := range copies {
 		g, _ := tx.Groups.Get(name)
 		tx.removeGroup(g)
-		del(tx, &tx.State.VolumeSets, name)
-		del(tx, &tx.State.ServiceIndexes, name)
+		tx.del(&tx.State.VolumeSets, name)
+		tx.del(&tx.State.ServiceIndexes, name)
 	}
 
 	tx.State.revision = s.revision

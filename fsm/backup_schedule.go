@@ -260,7 +260,7 @@ func (c PutBackupSchedule) Apply(tx *Tx) (any, error) {
 	}
 
 	tx.created = !exists
-	return put(tx, &tx.State.BackupSchedules, next), nil
+	return tx.put(&tx.State.BackupSchedules, next), nil
 }
 
 // DeleteBackupSchedule removes a backup schedule. Its backups stay.
@@ -282,7 +282,7 @@ func (c DeleteBackupSchedule) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	del(tx, &tx.State.BackupSchedules, b.Name)
+	tx.del(&tx.State.BackupSchedules, b.Name)
 	return nil, nil
 }
 
@@ -309,7 +309,7 @@ func (i *PlanItem) explainScheduleWrite(old, b *BackupSchedule) {
 // backups, or keep fewer. The others start paused, so that a test cluster does not write to production's storage.
 func (tx *Tx) mergeRestoredBackupSchedules(before *State) {
 	for _, b := range collect(tx.BackupSchedules.All()) {
-		edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
+		tx.edit(&tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 			b.Paused = true
 			b.Status = BackupStatus{ScheduledUntil: tx.Meta.Time}
 		})
@@ -321,6 +321,6 @@ func (tx *Tx) mergeRestoredBackupSchedules(before *State) {
 			tx.keepLiveSecret(before, b.S3.Secret)
 			kept.Paused = b.Paused || tx.checkBucketSecret(b.S3.Secret) != nil // a restored template uses it
 		}
-		put(tx, &tx.State.BackupSchedules, &kept)
+		tx.put(&tx.State.BackupSchedules, &kept)
 	}
 }

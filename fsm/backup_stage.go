@@ -93,16 +93,16 @@ func (c StageKeyspace) Apply(tx *Tx) (any, error) {
 
 	k.UpdatedAt = tx.Meta.Time
 	tx.makeShards(&k)
-	return put(tx, &tx.State.Keyspaces, &k), nil
+	return tx.put(&tx.State.Keyspaces, &k), nil
 }
 
 func (tx *Tx) dropKeyspace(name string) {
 	if k, exists := tx.Keyspaces.Get(name); exists {
 		tx.dropReshardTarget(k)
 	}
-	delPrefix(tx, &tx.State.Shards, name+"/")
-	delPrefix(tx, &tx.State.Replicas, name+"/")
-	del(tx, &tx.State.Keyspaces, name)
+	tx.delPrefix(&tx.State.Shards, name+"/")
+	tx.delPrefix(&tx.State.Replicas, name+"/")
+	tx.del(&tx.State.Keyspaces, name)
 }
 
 // switchKeyspace puts a staged keyspace in the place of the one whose name it is to have. Every shard begins a new
@@ -132,8 +132,8 @@ func (tx *Tx) switchKeyspace(staged *Keyspace) {
 				r.Version = r.Epoch
 			}
 		}
-		put(tx, &tx.State.Replicas, next)
+		tx.put(&tx.State.Replicas, next)
 	}
-	put(tx, &tx.State.Keyspaces, &k)
+	tx.put(&tx.State.Keyspaces, &k)
 	tx.renewDurableEpochs(k.Durable)
 }

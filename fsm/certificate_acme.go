@@ -190,10 +190,10 @@ func (c ConfigureACME) store(tx *Tx, paused bool) (any, error) {
 	settings.ClusterID = tx.ClusterID()
 	settings.UpdatedAt = tx.Meta.Time
 	tx.created = !exists
-	row := put(tx, &tx.State.ACMESettings, &settings)
+	row := tx.put(&tx.State.ACMESettings, &settings)
 
 	if account, has := tx.ACMEAccounts.Get(settings.Directory); has && account.Failure != nil {
-		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = a.Failure.withoutBackoff(tx.Meta.Time) })
+		tx.edit(&tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = a.Failure.withoutBackoff(tx.Meta.Time) })
 	}
 	tx.forgetFailures(settings.Directory != old.Directory)
 	return row, nil
@@ -258,7 +258,7 @@ func (tx *Tx) forgetFailures(newCA bool) {
 		}
 
 		if row != *old {
-			put(tx, &tx.State.Certificates, &row)
+			tx.put(&tx.State.Certificates, &row)
 		}
 	}
 }
@@ -313,17 +313,17 @@ func (c RecordACMEAccount) Apply(tx *Tx) (any, error) {
 
 	if !exists && tx.ACMEAccounts.Len() >= maxACMEAccounts {
 		oldest := slices.MinFunc(collect(tx.ACMEAccounts.All()), func(a, b *ACMEAccount) int { return cmp.Compare(a.Revision, b.Revision) })
-		del(tx, &tx.State.ACMEAccounts, oldest.Directory)
+		tx.del(&tx.State.ACMEAccounts, oldest.Directory)
 	}
 
 	account.BudgetFullAt = old.BudgetFullAt
 	account.Failure = account.Failure.bounded()
-	return put(tx, &tx.State.ACMEAccounts, &account), nil
+	return tx.put(&tx.State.ACMEAccounts, &account), nil
 }
 
 // purgeCertificates removes all certificates, accounts and settings.
 func (tx *Tx) purgeCertificates() {
-	delPrefix(tx, &tx.State.Certificates, "")
-	delPrefix(tx, &tx.State.ACMEAccounts, "")
-	delPrefix(tx, &tx.State.ACMESettings, "")
+	tx.delPrefix(&tx.State.Certificates, "")
+	tx.delPrefix(&tx.State.ACMEAccounts, "")
+	tx.delPrefix(&tx.State.ACMESettings, "")
 }

@@ -51,7 +51,7 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 		// The failure stays, so that the leader checks the account before it orders.
 		failure := *account.Failure
 		failure.RetryAt = failure.RetryAfter
-		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = &failure })
+		tx.edit(&tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = &failure })
 	}
 
 	if row.hasFailingOrder(now, tx.Level()) {
@@ -61,7 +61,7 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 	row.RenewRequested = true
 	row.Failure = row.Failure.withoutBackoff(now)
 	row.FailedOrders = 0
-	return put(tx, &tx.State.Certificates, &row), nil
+	return tx.put(&tx.State.Certificates, &row), nil
 }
 
 // hasFailingOrder reports whether an attempt at the order in progress has failed.
@@ -151,7 +151,7 @@ func (c RecordOrder) Apply(tx *Tx) (any, error) {
 
 		order.StartedAt = tx.Meta.Time
 		if !row.Current.IssuedBy(account.Directory) {
-			edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.chargeFirstOrder(tx.Meta.Time) })
+			tx.edit(&tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.chargeFirstOrder(tx.Meta.Time) })
 		}
 	}
 
@@ -159,7 +159,7 @@ func (c RecordOrder) Apply(tx *Tx) (any, error) {
 	if row.Failure != nil && row.Failure.Waiting {
 		row.Failure = nil
 	}
-	return put(tx, &tx.State.Certificates, &row), nil
+	return tx.put(&tx.State.Certificates, &row), nil
 }
 
 // orderingAccount returns the account at the configured directory, if it has a URL and the host uses ACME.
@@ -209,7 +209,7 @@ func (c RecordCertificate) Apply(tx *Tx) (any, error) {
 
 	row.Current = &issued
 	row.Failure = nil
-	return put(tx, &tx.State.Certificates, &row), nil
+	return tx.put(&tx.State.Certificates, &row), nil
 }
 
 func (c RecordCertificate) finishOrder(tx *Tx, row *Certificate, issued *IssuedCertificate) error {
@@ -296,7 +296,7 @@ func (c RecordCertificateFailure) Apply(tx *Tx) (any, error) {
 
 	row.FailedChallenge = cmp.Or(c.Challenge, row.FailedChallenge)
 	row.Failure = failure.bounded()
-	return put(tx, &tx.State.Certificates, &row), nil
+	return tx.put(&tx.State.Certificates, &row), nil
 }
 
 // besides returns what a failure, which may be nil, says of the other type of challenge. Behind a CDN one type always
@@ -345,7 +345,7 @@ func (c ScheduleRenewal) Apply(tx *Tx) (any, error) {
 	}
 
 	row.RenewAt = c.RenewAt
-	return put(tx, &tx.State.Certificates, &row), nil
+	return tx.put(&tx.State.Certificates, &row), nil
 }
 
 // PruneCertificates removes the rows that [State.PrunableCertificates] lists.
@@ -363,7 +363,7 @@ func (c PruneCertificates) Apply(tx *Tx) (any, error) {
 	}
 
 	for _, host := range tx.PrunableCertificates(tx.Meta.Time) {
-		del(tx, &tx.State.Certificates, host)
+		tx.del(&tx.State.Certificates, host)
 	}
 	return nil, nil
 }

@@ -106,9 +106,9 @@ func (tx *Tx) followTLSHost(host string, named TLSHost, released bool) {
 
 	switch {
 	case named.Host == "" && row.keptUntil().IsZero():
-		del(tx, &tx.State.Certificates, host)
+		tx.del(&tx.State.Certificates, host)
 	case row != *old:
-		put(tx, &tx.State.Certificates, &row)
+		tx.put(&tx.State.Certificates, &row)
 	}
 }
 

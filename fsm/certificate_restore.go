@@ -21,11 +21,11 @@ func (tx *Tx) mergeRestoredCertificates(live *State) {
 		row := mergeCertificate(liveRow, restored, named[host].Secret, tx.Meta.Time)
 
 		if named[host].Host == "" && row.keptUntil().IsZero() {
-			del(tx, &tx.State.Certificates, host)
+			tx.del(&tx.State.Certificates, host)
 			continue
 		}
 
-		put(tx, &tx.State.Certificates, &row)
+		tx.put(&tx.State.Certificates, &row)
 		if liveRow != nil && row.Current == liveRow.Current && row.Current.supplied() {
 			tx.keepLiveSecret(live, row.Current.Secret)
 		}
@@ -36,12 +36,12 @@ func (tx *Tx) mergeRestoredCertificates(live *State) {
 // production's certificates.
 func (tx *Tx) mergeRestoredSettings(live *State) {
 	if settings, has := live.ACME(); has {
-		put(tx, &tx.State.ACMESettings, new(*settings))
+		tx.put(&tx.State.ACMESettings, new(*settings))
 		return
 	}
 
 	if settings, has := tx.ACME(); has && settings.ClusterID != tx.ClusterID() {
-		edit(tx, &tx.State.ACMESettings, settings, func(s *ACMESettings) { s.Paused = true })
+		tx.edit(&tx.State.ACMESettings, settings, func(s *ACMESettings) { s.Paused = true })
 	}
 }
 
@@ -92,6 +92,6 @@ func (tx *Tx) keepLiveSecret(live *State, name string) {
 	}
 
 	if restored, has := tx.Secrets.Get(name); !has || !bytes.Equal(restored.Sealed, secret.Sealed) {
-		put(tx, &tx.State.Secrets, new(*secret))
+		tx.put(&tx.State.Secrets, new(*secret))
 	}
 }

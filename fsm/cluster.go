@@ -53,7 +53,7 @@ func (c InitCluster) Apply(tx *Tx) (any, error) {
 	if c.ID == "" {
 		return nil, Errorf(Invalid, "cluster", "", "has no id")
 	}
-	return put(tx, &tx.State.Clusters, &ClusterInfo{ID: c.ID, CreatedAt: tx.Meta.Time, FeatureLevel: 1}), nil
+	return tx.put(&tx.State.Clusters, &ClusterInfo{ID: c.ID, CreatedAt: tx.Meta.Time, FeatureLevel: 1}), nil
 }
 
 // RecordLeader notes who leads, from [LevelTruth] on. Each leader writes it with
@@ -80,5 +80,5 @@ func (c RecordLeader) Apply(tx *Tx) (any, error) {
 		tx.distrustCrons()
 		have, _ = tx.Clusters.Get(clusterKey)
 	}
-	return edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.Leader, row.LeaderTerm = c.Node, c.Term }), nil
+	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.Leader, row.LeaderTerm = c.Node, c.Term }), nil
 }

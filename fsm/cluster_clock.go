@@ -24,5 +24,5 @@ func (c RecordClockOffset) Apply(tx *Tx) (any, error) {
 	if err != nil || (have.ClockOffset.MeasuredAt.Equal(c.Offset.MeasuredAt) && have.ClockOffset.Until.Equal(c.Offset.Until)) {
 		return have, err
 	}
-	return edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.ClockOffset = c.Offset }), nil
+	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.ClockOffset = c.Offset }), nil
 }

@@ -101,13 +101,13 @@ func (c CreateInvitation) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(TooLarge, "invitations", "", "are %d already, which is the most", maxInvitations).
 			WithHint("revoke some with `paceline node uninvite ID`")
 	}
-	return put(tx, &tx.State.Invitations, i), nil
+	return tx.put(&tx.State.Invitations, i), nil
 }
 
 func (tx *Tx) dropInvitations(which func(*Invitation) bool) {
 	for _, i := range collect(tx.Invitations.All()) {
 		if which(i) {
-			del(tx, &tx.State.Invitations, i.ID)
+			tx.del(&tx.State.Invitations, i.ID)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (c UseInvitation) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	edit(tx, &tx.State.Invitations, i, func(i *Invitation) {
+	tx.edit(&tx.State.Invitations, i, func(i *Invitation) {
 		used := append(slices.Clone(i.UsedBy), InvitationUse{Node: c.Node, At: tx.Meta.Time, From: c.From})
 		i.UsedBy = used[max(0, len(used)-max(maxUsesKept, i.Uses)):]
 	})
@@ -188,6 +188,6 @@ func (c DeleteInvitation) Apply(tx *Tx) (any, error) {
 	if _, err := tx.Invitations.Lookup(c.ID); err != nil {
 		return nil, err
 	}
-	del(tx, &tx.State.Invitations, c.ID)
+	tx.del(&tx.State.Invitations, c.ID)
 	return nil, nil
 }

@@ -104,23 +104,23 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Invalid, "cluster key", "", "must have %d bytes", ed25519.PublicKeySize)
 	}
 	if c.Purge {
-		delPrefix(tx, &tx.State.Members, "")
-		delPrefix(tx, &tx.State.Invitations, "")
-		delPrefix(tx, &tx.State.Tokens, "")
-		delPrefix(tx, &tx.State.Secrets, "")
-		delPrefix(tx, &tx.State.heldSecrets, "")
-		delPrefix(tx, &tx.State.BackupSchedules, "")
-		delPrefix(tx, &tx.State.NodePools, "")
-		delPrefix(tx, &tx.State.PoolMachines, "")
+		tx.delPrefix(&tx.State.Members, "")
+		tx.delPrefix(&tx.State.Invitations, "")
+		tx.delPrefix(&tx.State.Tokens, "")
+		tx.delPrefix(&tx.State.Secrets, "")
+		tx.delPrefix(&tx.State.heldSecrets, "")
+		tx.delPrefix(&tx.State.BackupSchedules, "")
+		tx.delPrefix(&tx.State.NodePools, "")
+		tx.delPrefix(&tx.State.PoolMachines, "")
 		tx.purgeNotifiers()
 		tx.purgeCertificates()
 		// Anybody could have written what only admins may. The kinds above keep the order that audit records have.
 		tx.deleteResources((*kind).isForAdmins, "")
 	}
 	if c.KeyFile {
-		put(tx, &tx.State.Invitations, &Invitation{ID: KeyFileInvitation, Key: c.Key, CreatedAt: tx.Meta.Time})
+		tx.put(&tx.State.Invitations, &Invitation{ID: KeyFileInvitation, Key: c.Key, CreatedAt: tx.Meta.Time})
 	}
-	return put(tx, &tx.State.KeyChains, &KeyChain{Public: c.Key, Vault: c.Vault, DataKey: c.DataKey, Exposed: c.Purge}), nil
+	return tx.put(&tx.State.KeyChains, &KeyChain{Public: c.Key, Vault: c.Vault, DataKey: c.DataKey, Exposed: c.Purge}), nil
 }
 
 // NewMember is what a node says of itself when it comes in.
@@ -185,7 +185,7 @@ func (tx *Tx) admit(n NewMember) (*Member, error) {
 	if have, is := tx.Members.Get(n.Node); is && bytes.Equal(have.Key, n.Key) && bytes.Equal(have.SealKey, n.SealKey) {
 		return have, nil
 	}
-	return put(tx, &tx.State.Members, &Member{Name: n.Node, Key: n.Key, SealKey: n.SealKey, ClusterKey: n.ClusterKey, JoinedAt: tx.Meta.Time}), nil
+	return tx.put(&tx.State.Members, &Member{Name: n.Node, Key: n.Key, SealKey: n.SealKey, ClusterKey: n.ClusterKey, JoinedAt: tx.Meta.Time}), nil
 }
 
 // RenewClusterKey replaces the cluster key, and takes a member out that must not have
@@ -246,17 +246,17 @@ func (c RenewClusterKey) Apply(tx *Tx) (any, error) {
 	tx.setKeyRenewalOwed(time.Time{})
 	for _, m := range collect(tx.Members.All()) {
 		if m.Name == c.Remove || c.Sealed[m.Name] == nil {
-			del(tx, &tx.State.Members, m.Name)
+			tx.del(&tx.State.Members, m.Name)
 			continue
 		}
-		edit(tx, &tx.State.Members, m, func(m *Member) { m.ClusterKey = c.Sealed[m.Name] })
+		tx.edit(&tx.State.Members, m, func(m *Member) { m.ClusterKey = c.Sealed[m.Name] })
 	}
 	links := append([][]byte{c.Link}, before.Links...)
 	next := &KeyChain{Public: c.Public, Vault: c.Vault, DataKey: c.DataKey, Links: links[:min(len(links), maxLinks)], Recovery: before.Recovery}
 	if c.Reset {
 		next.Recovery = nil
 	}
-	put(tx, &tx.State.KeyChains, next)
+	tx.put(&tx.State.KeyChains, next)
 	tx.dropInvitations(func(i *Invitation) bool { return c.Reset || i.ID != KeyFileInvitation })
 	if c.Reset {
 		tx.resetAccess()
@@ -282,7 +282,7 @@ func (c UpdateKeyChain) Apply(tx *Tx) (any, error) {
 	if !closed || have.Revision != c.Replaces {
 		return nil, Errorf(Conflict, "cluster key", "", "was renewed meanwhile").WithHint("retry")
 	}
-	edit(tx, &tx.State.KeyChains, have, func(k *KeyChain) {
+	tx.edit(&tx.State.KeyChains, have, func(k *KeyChain) {
 		if len(c.Recovery) > 0 {
 			k.Recovery = c.Recovery
 		}

@@ -112,11 +112,11 @@ func (tx *Tx) remember(r *Request) {
 		old = append(old, a)
 	}
 	for _, a := range old {
-		del(tx, &tx.State.Requests, a.ID)
-		del(tx, &tx.State.RequestOrder, seqKey("", a.Seq))
+		tx.del(&tx.State.Requests, a.ID)
+		tx.del(&tx.State.RequestOrder, seqKey("", a.Seq))
 	}
-	put(tx, &tx.State.Requests, r)
-	put(tx, &tx.State.RequestOrder, &RequestAge{Seq: r.Seq, ID: r.ID, At: r.At})
+	tx.put(&tx.State.Requests, r)
+	tx.put(&tx.State.RequestOrder, &RequestAge{Seq: r.Seq, ID: r.ID, At: r.At})
 }
 
 // Origin is where batches of commands come from: one process of one node. It

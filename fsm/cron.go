@@ -204,7 +204,7 @@ func (c PutCron) Apply(tx *Tx) (any, error) {
 	next.CreatedAt = old.CreatedAt
 	next.Status = tx.statusAfterWrite(next, old)
 	tx.created = !exists
-	row := put(tx, &tx.State.Crons, next)
+	row := tx.put(&tx.State.Crons, next)
 	if row.Paused {
 		tx.cancelScheduledRuns(row, tx.byActor("paused", ""))
 	}
@@ -304,7 +304,7 @@ func (c DeleteCron) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	del(tx, &tx.State.Crons, cron.Key())
+	tx.del(&tx.State.Crons, cron.Key())
 	tx.cancelScheduledRuns(cron, "its cron was deleted")
 	return cron, nil
 }

@@ -24,7 +24,7 @@ func (c RecordCronBlocked) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	edit(tx, &tx.State.Crons, cron, func(cron *Cron) {
+	tx.edit(&tx.State.Crons, cron, func(cron *Cron) {
 		cron.Status.BlockedSince = c.Since.UTC()
 		cron.Status.Unparsable = c.Unparsable
 	})
@@ -52,7 +52,7 @@ func (c ResetCron) Apply(tx *Tx) (any, error) {
 			WithHint("to run its command now: paceline cron run %s %s", c.Group, c.Cron)
 	}
 
-	return edit(tx, &tx.State.Crons, cron, func(cron *Cron) {
+	return tx.edit(&tx.State.Crons, cron, func(cron *Cron) {
 		cron.Status.ScheduledUntil = cron.Status.BlockedSince
 		cron.Status.RestoredAt = time.Time{}
 		cron.Status.BlockedSince = time.Time{}
@@ -63,7 +63,7 @@ func (c ResetCron) Apply(tx *Tx) (any, error) {
 // run, so no start up to the present may be made up.
 func (tx *Tx) distrustCrons() {
 	for _, c := range collect(tx.Crons.All()) {
-		edit(tx, &tx.State.Crons, c, func(c *Cron) {
+		tx.edit(&tx.State.Crons, c, func(c *Cron) {
 			c.Status.RestoredAt = later(c.Status.RestoredAt, tx.Meta.Time)
 			c.Status.BlockedSince = time.Time{}
 		})

@@ -153,7 +153,7 @@ func (tx *Tx) addCronResult(key string, r CronResult) {
 	r.EndedAt = tx.Meta.Time
 
 	c, _ := tx.Crons.Get(key)
-	edit(tx, &tx.State.Crons, c, func(c *Cron) {
+	tx.edit(&tx.State.Crons, c, func(c *Cron) {
 		if tx.Level() >= LevelSafeguards {
 			c.Status.noteOnset(r)
 		}

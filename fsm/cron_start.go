@@ -41,7 +41,7 @@ func (c FireCron) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "cron", cron.Key(), "is not due at %s", at.Format(time.RFC3339))
 	}
 
-	cron = edit(tx, &tx.State.Crons, cron, func(c *Cron) { c.Status.ScheduledUntil = at })
+	cron = tx.edit(&tx.State.Crons, cron, func(c *Cron) { c.Status.ScheduledUntil = at })
 	if !at.After(cron.Status.RestoredAt) {
 		const reason = "it may have run before the state was restored or recovered"
 		tx.addCronResult(cron.Key(), CronResult{Outcome: CronSkipped, ScheduledAt: at, Count: c.Missed + 1, Reason: reason})
@@ -175,7 +175,7 @@ func (tx *Tx) updateWaitingRun(r *Run) {
 		tx.moveRun(r, RunCanceled, truncateReason(err.Error()))
 		return
 	}
-	edit(tx, &tx.State.Runs, r, func(r *Run) {
+	tx.edit(&tx.State.Runs, r, func(r *Run) {
 		r.Release = release
 		r.RunSpec = RunSpec{Command: c.Command, Timeout: timeout, Resources: c.Resources}
 	})

@@ -57,16 +57,16 @@ func (c Deploy) Apply(tx *Tx) (any, error) {
 
 // check refuses rows that are out of the token's reach, or that have changed since they were read.
 func (c Deploy) check(tx *Tx) error {
-	if err := checkUnchanged(tx, &tx.State.Groups, KindGroup, c.Group.Group.Name, c.Group.IfRevision); err != nil {
+	if err := tx.checkUnchanged(&tx.State.Groups, KindGroup, c.Group.Group.Name, c.Group.IfRevision); err != nil {
 		return err
 	}
 	if c.Template == nil {
 		return nil
 	}
-	return checkUnchanged(tx, &tx.State.Templates, KindTemplate, c.Template.Template.Name, c.Template.IfRevision)
+	return tx.checkUnchanged(&tx.State.Templates, KindTemplate, c.Template.Template.Name, c.Template.IfRevision)
 }
 
-func checkUnchanged[T any](tx *Tx, rows *Table[T], noun, name string, want *uint64) error {
+func (tx *Tx) checkUnchanged[T any](rows *Table[T], noun, name string, want *uint64) error {
 	if err := tx.mayTouch(noun, name); err != nil {
 		return err
 	}

@@ -134,7 +134,7 @@ func (s *State) OfCluster(id string) *State {
 	tx := &Tx{State: s.fork()}
 	have, exists := tx.Clusters.Get(clusterKey)
 	if exists && have.ID != id {
-		edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.ID = id })
+		tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.ID = id })
 	}
 	return tx.State
 }

@@ -79,7 +79,7 @@ func plainDropUnusedVersions(tx *Tx, name string) {
 		unused = unused[:max(0, len(unused)-keptVersions)]
 	}
 	for _, key := range unused {
-		del(tx, &tx.State.TemplateVersions, key)
+		tx.del(&tx.State.TemplateVersions, key)
 	}
 }
 

@@ -18,7 +18,7 @@ func (Planted) Name() string { return "Planted" }
 
 // Apply implements [Command].
 func (c Planted) Apply(tx *Tx) (any, error) {
-	put(tx, &tx.State.Clusters, &ClusterInfo{ID: "written before the end: " + c.Do})
+	tx.put(&tx.State.Clusters, &ClusterInfo{ID: "written before the end: " + c.Do})
 	do, with := strings.CutPrefix(c.Do, "assign ")
 	if with { // sessions are written before the end as well
 		_, _ = affinity.AssignSessions{Group: "g1", Keys: make([]byte, 16)}.Apply(tx.sessions())

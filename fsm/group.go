@@ -373,7 +373,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 	if old == nil {
 		tx.created = true
 		tx.record(g.Name, Activity{Type: ActivityCreated, To: g.Desired, Cause: "the group was created"})
-		return put(tx, &tx.State.Groups, g)
+		return tx.put(&tx.State.Groups, g)
 	}
 	g.CreatedAt, g.LastScaledAt, g.WokenAt = old.CreatedAt, old.LastScaledAt, old.WokenAt
 	g.RetriedAt, g.Revision = old.RetriedAt, old.Revision
@@ -392,7 +392,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 		tx.addOutsideChange(old, g.Desired, "the group was changed")
 	}
 	tx.recordBackupMethod(old, g)
-	row := put(tx, &tx.State.Groups, g)
+	row := tx.put(&tx.State.Groups, g)
 	tx.dropUnusedVersions(old.Template)
 	tx.dropMaintenance(row)
 	return row
@@ -451,7 +451,7 @@ func (c DeleteGroup) Apply(tx *Tx) (any, error) {
 	}
 	tx.record(g.Name, Activity{Type: ActivityDeleted, From: g.Desired, Cause: "the group was deleted"})
 	tx.endWatch(g.Name, "the group was deleted", Release{})
-	return edit(tx, &tx.State.Groups, g, func(g *Group) {
+	return tx.edit(&tx.State.Groups, g, func(g *Group) {
 		g.Deleting, g.MinSize, g.Desired, g.UpdatedAt = true, 0, 0, tx.Meta.Time
 	}), nil
 }
@@ -493,21 +493,21 @@ func (tx *Tx) removeGroup(g *Group) {
 	}
 
 	prefix := g.Name + "/"
-	delPrefix(tx, &tx.State.Policies, prefix) // before the other kinds: all versions number the events alike
-	delPrefix(tx, &tx.State.Suspensions, prefix)
-	del(tx, &tx.State.Memories, g.Name)
-	del(tx, &tx.State.Maintenances, g.Name)
-	delPrefix(tx, &tx.State.Windows, prefix)
-	delPrefix(tx, &tx.State.Decisions, prefix)
-	delPrefix(tx, &tx.State.Activities, prefix)
-	delPrefix(tx, &tx.State.Rollouts, prefix)
-	delPrefix(tx, &tx.State.Runs, prefix)
+	tx.delPrefix(&tx.State.Policies, prefix) // before the other kinds: all versions number the events alike
+	tx.delPrefix(&tx.State.Suspensions, prefix)
+	tx.del(&tx.State.Memories, g.Name)
+	tx.del(&tx.State.Maintenances, g.Name)
+	tx.delPrefix(&tx.State.Windows, prefix)
+	tx.delPrefix(&tx.State.Decisions, prefix)
+	tx.delPrefix(&tx.State.Activities, prefix)
+	tx.delPrefix(&tx.State.Rollouts, prefix)
+	tx.delPrefix(&tx.State.Runs, prefix)
 	tx.deleteResources((*kind).isOfGroup, prefix)
-	delPrefix(tx, &tx.State.heldSecrets, prefix)
+	tx.delPrefix(&tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(g.Name)
 	tx.forgetGuest(g.Name)
 	tx.rememberSet(g)
-	del(tx, &tx.State.Groups, g.Name)
+	tx.del(&tx.State.Groups, g.Name)
 	tx.dropUnusedVersions(g.Template)
 
 	if tx.IsCopy(g.Name) {
@@ -562,7 +562,7 @@ func (tx *Tx) setDesired(g *Group, from *int, to int, cause, policy string) (*Gr
 		return g, nil
 	}
 	tx.record(g.Name, Activity{Type: ActivityScaled, From: g.Desired, To: to, Cause: cause, Policy: policy})
-	return edit(tx, &tx.State.Groups, g, func(g *Group) {
+	return tx.edit(&tx.State.Groups, g, func(g *Group) {
 		g.Desired, g.LastScaledAt, g.UpdatedAt = to, tx.Meta.Time, tx.Meta.Time
 	}), nil
 }
@@ -588,7 +588,7 @@ func (c WakeGroup) Apply(tx *Tx) (any, error) {
 	}
 	tx.record(g.Name, Activity{Type: ActivityScaled, To: wokenSize, Cause: "woken by a request"})
 	tx.addOutsideChange(g, wokenSize, "woken by a request")
-	return edit(tx, &tx.State.Groups, g, func(g *Group) {
+	return tx.edit(&tx.State.Groups, g, func(g *Group) {
 		g.Desired = wokenSize
 		g.LastScaledAt, g.WokenAt, g.UpdatedAt = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time
 	}), nil
@@ -620,7 +620,7 @@ func (c RetryGroup) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	tx.record(g.Name, Activity{Type: ActivityRetried, Cause: "earlier failures no longer delay launches"})
-	return edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }), nil
+	return tx.edit(&tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }), nil
 }
 
 // InZone reports whether the group may be placed in a zone.

@@ -124,14 +124,14 @@ func (tx *Tx) complete(i *Instance, reason string, fill func(*Instance)) {
 	case g.NumCompleted() > 0: // an old instance must not erase the count of the group's release
 		return
 	}
-	edit(tx, &tx.State.Groups, g, func(g *Group) { g.Completed = next })
+	tx.edit(&tx.State.Groups, g, func(g *Group) { g.Completed = next })
 }
 
 // dropOldCompletion forgets the count of a release that another has replaced for good. A later rollback returns to that
 // very release, and would otherwise stop the group's instances and start none.
 func (tx *Tx) dropOldCompletion(g *Group) {
 	if g.Completed.Count > 0 && g.NumCompleted() == 0 {
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.Completed = Completion{} })
+		tx.edit(&tx.State.Groups, g, func(g *Group) { g.Completed = Completion{} })
 	}
 }
 
@@ -146,7 +146,7 @@ func (tx *Tx) runAgain(g *Group, reason string) *Rollout {
 		run = tx.addRun(Run{Group: g.Name, Release: r.To, RunSpec: *t.RunFirst, First: true}).ID
 	}
 
-	r = edit(tx, &tx.State.Rollouts, r, func(r *Rollout) { r.Previous, r.Run = previous, run })
+	r = tx.edit(&tx.State.Rollouts, r, func(r *Rollout) { r.Previous, r.Run = previous, run })
 	tx.giveRelease(g, r.To)
 	return r
 }

@@ -43,7 +43,7 @@ func (tx *Tx) runAgainOnEmptyVolumes(mark int) (reruns []rerun) {
 			r := tx.runAgain(g, fmt.Sprintf("volume %s starts empty", empty[k].title))
 			reruns = append(reruns, rerun{rollout: r, cause: empty[k]})
 		default:
-			edit(tx, &tx.State.Groups, g, func(g *Group) { g.Completed = Completion{} })
+			tx.edit(&tx.State.Groups, g, func(g *Group) { g.Completed = Completion{} })
 		}
 	}
 	return reruns

@@ -69,6 +69,6 @@ func (tx *Tx) noteWaiver(i *Instance, r InstanceReport) {
 	g, exists := tx.Groups.Get(i.Group)
 	isWaived := r.HealthReason == HealthWaived
 	if exists && g.DockerChecks != nil && r.Health == Healthy && g.CheckWaived != isWaived {
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.CheckWaived = isWaived })
+		tx.edit(&tx.State.Groups, g, func(g *Group) { g.CheckWaived = isWaived })
 	}
 }

@@ -85,11 +85,11 @@ func (c StartMaintenance) Apply(tx *Tx) (any, error) {
 	case !exists:
 		tx.created = true
 		m := &Maintenance{Group: c.Group, Page: c.Page, RetryAfter: c.RetryAfter, Since: tx.Meta.Time, Actor: tx.Meta.Actor}
-		return put(tx, &tx.State.Maintenances, m), nil
+		return tx.put(&tx.State.Maintenances, m), nil
 	case old.Page == c.Page && old.RetryAfter == c.RetryAfter:
 		return old, nil
 	}
-	return edit(tx, &tx.State.Maintenances, old, func(m *Maintenance) {
+	return tx.edit(&tx.State.Maintenances, old, func(m *Maintenance) {
 		m.Page = c.Page
 		m.RetryAfter = c.RetryAfter
 	}), nil
@@ -158,7 +158,7 @@ func (c EndMaintenance) Apply(tx *Tx) (any, error) {
 	}
 
 	if tx.Maintenances.Has(c.Group) {
-		del(tx, &tx.State.Maintenances, c.Group)
+		tx.del(&tx.State.Maintenances, c.Group)
 		tx.restartWatch(g)
 	}
 	return nil, nil
@@ -173,13 +173,13 @@ func (tx *Tx) restartWatch(g *Group) {
 
 	until := tx.Meta.Time.Add(g.Update.WatchOrDefault())
 	if until.After(r.Watch.Until) {
-		edit(tx, &tx.State.Rollouts, r, func(r *Rollout) { r.Watch.Until = until })
+		tx.edit(&tx.State.Rollouts, r, func(r *Rollout) { r.Watch.Until = until })
 	}
 }
 
 // dropMaintenance ends the maintenance of a group that no longer has an HTTP service.
 func (tx *Tx) dropMaintenance(g *Group) {
 	if tx.Maintenances.Has(g.Name) && g.checkMaintainable() != nil {
-		del(tx, &tx.State.Maintenances, g.Name)
+		tx.del(&tx.State.Maintenances, g.Name)
 	}
 }

@@ -231,7 +231,7 @@ func (tx *Tx) followNodes() {
 
 		tx.record(g.Name, Activity{Type: ActivityScaled, From: g.Desired, To: size, Cause: cause})
 		tx.addOutsideChange(g, size, cause)
-		edit(tx, &tx.State.Groups, g, func(g *Group) {
+		tx.edit(&tx.State.Groups, g, func(g *Group) {
 			g.fixSize(size)
 			g.LastScaledAt, g.UpdatedAt = tx.Meta.Time, tx.Meta.Time
 		})

@@ -212,14 +212,14 @@ func (tx *Tx) keepProjectsPrivate(old *State) {
 	for name, live := range old.Groups.All() {
 		g, restored := tx.Groups.Get(name)
 		if restored && g.Project == "" && live.Project != "" {
-			g = edit(tx, &tx.State.Groups, g, func(g *Group) { g.Project = live.Project })
+			g = tx.edit(&tx.State.Groups, g, func(g *Group) { g.Project = live.Project })
 		}
 		if !restored || !g.publishesMore(live) {
 			continue
 		}
 
 		service := live.withoutPrivatePorts(g.Service)
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.Service = service })
+		tx.edit(&tx.State.Groups, g, func(g *Group) { g.Service = service })
 		tx.record(name, Activity{Type: ActivityKeptInternal, Cause: "a private port is public in the restored snapshot, and was not published"})
 	}
 }

@@ -211,7 +211,7 @@ func (tx *Tx) step(i *Instance, to InstanceState, reason string, change func(*In
 	if !CanStep(i.State, to) {
 		return nil, Errorf(Conflict, "instance", i.ID, "is %s and cannot become %s", i.State, to)
 	}
-	return edit(tx, &tx.State.Instances, i, func(i *Instance) {
+	return tx.edit(&tx.State.Instances, i, func(i *Instance) {
 		i.State, i.Reason, i.Since = to, reason, tx.Meta.Time
 		if to != Running {
 			i.Health, i.HealthReason, i.HealthSince = Unknown, "", time.Time{}
@@ -257,10 +257,10 @@ func (i *Instance) dropStable(tx *Tx) {
 
 // forget removes an instance with its index row, its token and its extra variables.
 func (tx *Tx) forget(group, id string) {
-	del(tx, &tx.State.Instances, id)
-	del(tx, &tx.State.GroupInstances, group+"/"+id)
-	del(tx, &tx.State.instanceTokens, id)
-	del(tx, &tx.State.manualLaunches, id)
+	tx.del(&tx.State.Instances, id)
+	tx.del(&tx.State.GroupInstances, group+"/"+id)
+	tx.del(&tx.State.instanceTokens, id)
+	tx.del(&tx.State.manualLaunches, id)
 }
 
 // StopInstances drains instances: of a scale-in, of a node, or named by a
@@ -428,7 +428,7 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 		if i.State.Terminal() {
 			return false
 		}
-		edit(tx, &tx.State.Instances, i, func(i *Instance) {
+		tx.edit(&tx.State.Instances, i, func(i *Instance) {
 			fill(i)
 			if r.Reason != "" {
 				i.Reason = r.Reason
@@ -447,7 +447,7 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 	}
 	tx.noteWaiver(i, r)
 	if next.State == Starting && len(r.TokenSHA256) > 0 {
-		put(tx, &tx.State.instanceTokens, &instanceToken{Instance: i.ID, SHA256: r.TokenSHA256})
+		tx.put(&tx.State.instanceTokens, &instanceToken{Instance: i.ID, SHA256: r.TokenSHA256})
 	}
 	if next.State == Failed {
 		tx.record(i.Group, Activity{Type: ActivityFailed, Count: 1, Instances: []string{i.ID}, Cause: r.Reason})

@@ -137,8 +137,8 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 	}
 
 	traffic, catchUp := tx.initialResults(c.Release)
-	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
-	return put(tx, &tx.State.Instances, &Instance{
+	tx.put(&tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
+	return tx.put(&tx.State.Instances, &Instance{
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
 		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
 		Repair: c.Repair, Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown, ExtraVariables: extraVariables,

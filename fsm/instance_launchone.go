@@ -86,7 +86,7 @@ func (c LaunchOneInstance) launch(tx *Tx, g *Group) (any, error) {
 	}
 
 	i := placed[0]
-	put(tx, &tx.State.manualLaunches, &manualLaunch{Instance: i.ID, Environment: c.Environment, Request: tx.Meta.RequestID})
+	tx.put(&tx.State.manualLaunches, &manualLaunch{Instance: i.ID, Environment: c.Environment, Request: tx.Meta.RequestID})
 	tx.created = true
 	return i, nil
 }

@@ -42,14 +42,14 @@ func (c RecordOutages) Apply(tx *Tx) (any, error) {
 		if i.Outage != nil && tx.Meta.Time.Sub(i.Outage.EndedAt) < outagesCountFor {
 			next.Count += i.Outage.Count
 		}
-		edit(tx, &tx.State.Instances, i, func(i *Instance) { i.Outage = next })
+		tx.edit(&tx.State.Instances, i, func(i *Instance) { i.Outage = next })
 	}
 
 	for _, id := range c.End {
 		i, exists := tx.Instances.Get(id)
 		if exists && !i.State.Terminal() && i.Outage.IsOngoing() {
 			ended := &Outage{Count: i.Outage.Count, EndedAt: tx.Meta.Time}
-			edit(tx, &tx.State.Instances, i, func(i *Instance) { i.Outage = ended })
+			tx.edit(&tx.State.Instances, i, func(i *Instance) { i.Outage = ended })
 		}
 	}
 	return nil, nil

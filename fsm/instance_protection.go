@@ -44,5 +44,5 @@ func (c ProtectInstance) Apply(tx *Tx) (any, error) {
 			p.Until = tx.Meta.Time.Add(c.For.Std())
 		}
 	}
-	return edit(tx, &tx.State.Instances, i, func(i *Instance) { i.Protection = p }), nil
+	return tx.edit(&tx.State.Instances, i, func(i *Instance) { i.Protection = p }), nil
 }

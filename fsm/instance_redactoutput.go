@@ -32,13 +32,13 @@ func (tx *Tx) removeOutput() {
 	for _, c := range tx.changes {
 		switch c.Table {
 		case TableInstances:
-			removeOutputOfRow(tx, &tx.State.Instances, c.Key, (*Instance).reasons)
+			tx.removeOutputOfRow(&tx.State.Instances, c.Key, (*Instance).reasons)
 		case TableRollouts:
-			removeOutputOfRow(tx, &tx.State.Rollouts, c.Key, (*Rollout).reasons)
+			tx.removeOutputOfRow(&tx.State.Rollouts, c.Key, (*Rollout).reasons)
 		case TableRuns:
-			removeOutputOfRow(tx, &tx.State.Runs, c.Key, (*Run).reasons)
+			tx.removeOutputOfRow(&tx.State.Runs, c.Key, (*Run).reasons)
 		case TableActivities:
-			removeOutputOfRow(tx, &tx.State.Activities, c.Key, (*Activity).reasons)
+			tx.removeOutputOfRow(&tx.State.Activities, c.Key, (*Activity).reasons)
 		}
 	}
 }
@@ -54,28 +54,28 @@ func reachesLevelOperations(c Change) bool {
 // removeAllOutput cleans every row that can quote an instance.
 func (tx *Tx) removeAllOutput() {
 	for _, key := range tx.Instances.Keys("") {
-		removeOutputOfRow(tx, &tx.State.Instances, key, (*Instance).reasons)
+		tx.removeOutputOfRow(&tx.State.Instances, key, (*Instance).reasons)
 	}
 	for _, key := range tx.Rollouts.Keys("") {
-		removeOutputOfRow(tx, &tx.State.Rollouts, key, (*Rollout).reasons)
+		tx.removeOutputOfRow(&tx.State.Rollouts, key, (*Rollout).reasons)
 	}
 	for _, key := range tx.Runs.Keys("") {
-		removeOutputOfRow(tx, &tx.State.Runs, key, (*Run).reasons)
+		tx.removeOutputOfRow(&tx.State.Runs, key, (*Run).reasons)
 	}
 	for _, row := range slices.Collect(table.Of(&tx.State.Activities).Containing(OutputMarker)) {
-		removeOutputOfRow(tx, &tx.State.Activities, activityTable.Key(row.(*Activity)), (*Activity).reasons)
+		tx.removeOutputOfRow(&tx.State.Activities, activityTable.Key(row.(*Activity)), (*Activity).reasons)
 	}
 }
 
 // removeOutputOfRow writes a row again if one of its reasons has output.
-func removeOutputOfRow[T any](tx *Tx, t *Table[T], key string, reasons func(*T) []*string) {
+func (tx *Tx) removeOutputOfRow[T any](t *Table[T], key string, reasons func(*T) []*string) {
 	hasOutput := func(reason *string) bool { return strings.Contains(*reason, OutputMarker) }
 	row, exists := t.Get(key)
 	if !exists || !slices.ContainsFunc(reasons(row), hasOutput) {
 		return
 	}
 
-	edit(tx, t, row, func(row *T) {
+	tx.edit(t, row, func(row *T) {
 		for _, reason := range reasons(row) {
 			*reason = WithoutOutput(*reason)
 		}

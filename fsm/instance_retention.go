@@ -75,5 +75,5 @@ func (c EndRetention) Apply(tx *Tx) (any, error) {
 			responding = append(responding, id)
 		}
 	}
-	return edit(tx, &tx.State.Nodes, n, func(n *Node) { n.Responding = responding }), nil
+	return tx.edit(&tx.State.Nodes, n, func(n *Node) { n.Responding = responding }), nil
 }

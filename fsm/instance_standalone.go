@@ -30,7 +30,7 @@ func (c LaunchStandalone) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := edit(tx, &tx.State.Groups, created.(*Group), func(g *Group) { g.Standalone = true })
+	g := tx.edit(&tx.State.Groups, created.(*Group), func(g *Group) { g.Standalone = true })
 	return one.launch(tx, g)
 }
 

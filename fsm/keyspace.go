@@ -430,7 +430,7 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 		k.ID = tx.State.revision + 1
 	}
 	tx.makeShards(&k)
-	return put(tx, &tx.State.Keyspaces, &k), nil
+	return tx.put(&tx.State.Keyspaces, &k), nil
 }
 
 // checkTotal refuses more shards than a cluster can have.
@@ -510,7 +510,7 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 	}
 	k.UpdatedAt = tx.Meta.Time
 	tx.replicateTargetLike(k)
-	return put(tx, &tx.State.Keyspaces, k), nil
+	return tx.put(&tx.State.Keyspaces, k), nil
 }
 
 // growKeyspaces gives the shards of young keyspaces more replicas when there are more stores. Writes wait for a further one
@@ -532,7 +532,7 @@ func (tx *Tx) growKeyspaces() {
 		}
 		k.Grows = k.Replicas < usualReplicas || k.MinInSync < need
 		if k.Replicas != old.Replicas || k.MinInSync != old.MinInSync || !k.Grows {
-			put(tx, &tx.State.Keyspaces, &k)
+			tx.put(&tx.State.Keyspaces, &k)
 		}
 	}
 }
@@ -608,13 +608,13 @@ func (tx *Tx) keepKeyspaces(before *State) {
 			again.Database = nil
 		}
 		tx.makeShards(&again)
-		put(tx, &tx.State.Keyspaces, &again)
+		tx.put(&tx.State.Keyspaces, &again)
 	}
 	for _, k := range before.Keyspaces.All() {
 		if k.IsStored() {
-			delPrefix(tx, &tx.State.Shards, k.Name+"/")
+			tx.delPrefix(&tx.State.Shards, k.Name+"/")
 			saved, _ := tx.Keyspaces.Get(k.Name)
-			edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.keepLinks(saved) })
+			tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.keepLinks(saved) })
 		}
 	}
 }
@@ -623,9 +623,9 @@ func (tx *Tx) keepKeyspaces(before *State) {
 func (tx *Tx) makeShards(k *Keyspace) {
 	for first := 0; first < k.Shards; first += shardsInRow {
 		if n := min(shardsInRow, k.Shards-first); k.IsStored() {
-			put(tx, &tx.State.Replicas, &ReplicaRow{Keyspace: k.Name, First: first, Shards: make([]Replicas, n)})
+			tx.put(&tx.State.Replicas, &ReplicaRow{Keyspace: k.Name, First: first, Shards: make([]Replicas, n)})
 		} else {
-			put(tx, &tx.State.Shards, &ShardRow{Keyspace: k.Name, First: first, Shards: make([]Shard, n)})
+			tx.put(&tx.State.Shards, &ShardRow{Keyspace: k.Name, First: first, Shards: make([]Shard, n)})
 		}
 	}
 }

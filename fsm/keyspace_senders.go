@@ -72,7 +72,7 @@ func (tx *Tx) linkSenders(group string) error {
 	}
 
 	if !slices.Equal(linked, data.Linked) {
-		edit(tx, &tx.State.Keyspaces, data, func(k *Keyspace) { k.Linked = union(linked, nil) })
+		tx.edit(&tx.State.Keyspaces, data, func(k *Keyspace) { k.Linked = union(linked, nil) })
 	}
 	return nil
 }

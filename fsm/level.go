@@ -75,7 +75,7 @@ func (c RaiseLevel) Apply(tx *Tx) (any, error) {
 	if c.To > NewestLevel {
 		return nil, c.errUnknown()
 	}
-	return edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.FeatureLevel = c.To }), nil
+	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.FeatureLevel = c.To }), nil
 }
 
 func (c RaiseLevel) errUnknown() error {

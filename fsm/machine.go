@@ -246,7 +246,7 @@ func (r Result) replay(q *Request, fingerprint, hash uint64) (Result, error) {
 func (tx *Tx) finish(e *Entry, origin *Origin, poisoned map[int]string) {
 	for k, c := range e.Commands {
 		if why, is := poisoned[k]; is {
-			put(tx, &tx.State.Quarantine, &Quarantined{
+			tx.put(&tx.State.Quarantine, &Quarantined{
 				Index: tx.Meta.Index, Number: k, Command: c.Name, Panic: why, At: tx.Meta.Time,
 			})
 		}
@@ -262,7 +262,7 @@ func (tx *Tx) finish(e *Entry, origin *Origin, poisoned map[int]string) {
 	if origin == nil {
 		origin = &Origin{Node: e.Batch.Node, Boot: e.Batch.Boot}
 	}
-	put(tx, &tx.State.Origins, origin.with(e.Batch))
+	tx.put(&tx.State.Origins, origin.with(e.Batch))
 }
 
 // DryRun applies commands to a copy of the state, throws the copy away, and

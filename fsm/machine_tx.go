@@ -92,24 +92,24 @@ func (tx *Tx) journal() table.Journal {
 
 // put stores a row, stamps its revision, and records the change. The row must
 // not be modified afterwards.
-func put[T any](tx *Tx, t *Table[T], v *T) *T {
+func (tx *Tx) put[T any](t *Table[T], v *T) *T {
 	table.Of(t).Put(tx.journal(), v)
 	return v
 }
 
 // del removes a row, if it is there, and records the change.
-func del[T any](tx *Tx, t *Table[T], key string) { table.Of(t).Delete(tx.journal(), key) }
+func (tx *Tx) del[T any](t *Table[T], key string) { table.Of(t).Delete(tx.journal(), key) }
 
 // delPrefix removes every row whose key begins with prefix.
-func delPrefix[T any](tx *Tx, t *Table[T], prefix string) {
+func (tx *Tx) delPrefix[T any](t *Table[T], prefix string) {
 	table.Of(t).DeletePrefix(tx.journal(), prefix)
 }
 
 // edit stores a changed copy of a row.
-func edit[T any](tx *Tx, t *Table[T], v *T, change func(*T)) *T {
+func (tx *Tx) edit[T any](t *Table[T], v *T, change func(*T)) *T {
 	c := *v
 	change(&c)
-	return put(tx, t, &c)
+	return tx.put(t, &c)
 }
 
 // collect returns the rows of a walk. A command that changes them needs the list: a

@@ -132,7 +132,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		}
 	}
 	drain := tx.drainOf(n.Name)
-	del(tx, &tx.State.RemovedNodes, n.Name)
+	tx.del(&tx.State.RemovedNodes, n.Name)
 	n.State, n.Reason, n.Since, n.JoinedAt = NodeStateReady, "", tx.Meta.Time, tx.Meta.Time
 	old, exists := tx.Nodes.Get(n.Name)
 	if exists {
@@ -154,7 +154,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 	if n.State == NodeStateDraining && tx.hasActiveMember(n.Name) { // a member catches up from the return of its node
 		n.Since = tx.Meta.Time
 	}
-	row := put(tx, &tx.State.Nodes, &n)
+	row := tx.put(&tx.State.Nodes, &n)
 	tx.noteMachineJoined(row)
 	tx.handOverMachines("")
 	if exists && n.Incarnation != old.Incarnation && !c.InPlace {
@@ -193,7 +193,7 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 	if n.State == NodeStateDown {
 		return 0, nil
 	}
-	edit(tx, &tx.State.Nodes, n, func(n *Node) {
+	tx.edit(&tx.State.Nodes, n, func(n *Node) {
 		if tx.Level() >= LevelOperations {
 			n.Drain, n.Stopping = n.drain(), false
 		}
@@ -271,7 +271,7 @@ func (c DrainNode) Apply(tx *Tx) (any, error) {
 	case NodeStateDown:
 		return nil, Errorf(Conflict, "node", c.Node, "is down")
 	}
-	n = edit(tx, &tx.State.Nodes, n, func(n *Node) {
+	n = tx.edit(&tx.State.Nodes, n, func(n *Node) {
 		n.State, n.Reason, n.Since = to, c.Reason, tx.Meta.Time
 	})
 	tx.handOverMachines("")

@@ -192,7 +192,7 @@ func (c RecordConditions) Apply(tx *Tx) (any, error) {
 			list[k].Since = condition.Since.UTC()
 		}
 	}
-	return edit(tx, &tx.State.Nodes, n, func(n *Node) { n.Conditions = list }), nil
+	return tx.edit(&tx.State.Nodes, n, func(n *Node) { n.Conditions = list }), nil
 }
 
 // conditionsOf returns the recorded conditions of one process of a node. A node cannot set them by

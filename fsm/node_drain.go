@@ -48,7 +48,7 @@ func (tx *Tx) setDrain(n *Node, c DrainNode) *Node {
 		return n
 	}
 
-	n = edit(tx, &tx.State.Nodes, n, func(n *Node) {
+	n = tx.edit(&tx.State.Nodes, n, func(n *Node) {
 		n.Drain = nil
 		if c.Drain {
 			n.Drain = &NodeDrain{Reason: c.Reason, Since: tx.Meta.Time}
@@ -144,7 +144,7 @@ func (c NodeStopping) Apply(tx *Tx) (any, error) {
 	if n.Stopping || n.State == NodeStateDown {
 		return n, nil
 	}
-	return edit(tx, &tx.State.Nodes, n, func(n *Node) {
+	return tx.edit(&tx.State.Nodes, n, func(n *Node) {
 		n.Stopping = !c.Serving
 		if c.Grace > 0 {
 			n.GraceUntil = tx.Meta.Time.Add(min(c.Grace.Std(), MaxRestartGrace))

@@ -47,7 +47,7 @@ func (tx *Tx) bury(row RemovedNode) {
 		row.Incarnation = old.Incarnation
 	}
 
-	put(tx, &tx.State.RemovedNodes, &row)
+	tx.put(&tx.State.RemovedNodes, &row)
 	if tx.RemovedNodes.Len() <= maxRemovedNodes {
 		return
 	}
@@ -58,7 +58,7 @@ func (tx *Tx) bury(row RemovedNode) {
 			first = r
 		}
 	}
-	del(tx, &tx.State.RemovedNodes, first.Name)
+	tx.del(&tx.State.RemovedNodes, first.Name)
 }
 
 func (n *RemovedNode) forgottenBefore(other *RemovedNode) bool {
@@ -139,12 +139,12 @@ func (c RemoveNode) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if st, has := tx.StoreOn(c.Node); has {
-		edit(tx, &tx.State.Stores, st, func(s *Store) { s.Node = "" })
+		tx.edit(&tx.State.Stores, st, func(s *Store) { s.Node = "" })
 		tx.editReplicas(func(k *Keyspace, _ int, r *Replicas) bool { return k.InMemory && tx.loseMemory(k, r, st.Number) })
 		tx.dropUnusedStores()
 	}
-	del(tx, &tx.State.Nodes, c.Node)
-	del(tx, &tx.State.Origins, c.Node)
+	tx.del(&tx.State.Nodes, c.Node)
+	tx.del(&tx.State.Origins, c.Node)
 	tx.bury(c.tombstone(tx, n))
 	return n, nil
 }

@@ -170,7 +170,7 @@ func (s *State) checkMayAddPool(name string) error {
 
 // editPoolSettings stores a change that conditional writes must not overwrite unseen.
 func (tx *Tx) editPoolSettings(p *NodePool, change func(*NodePool)) *NodePool {
-	return edit(tx, &tx.State.NodePools, p, func(p *NodePool) {
+	return tx.edit(&tx.State.NodePools, p, func(p *NodePool) {
 		change(p)
 		p.Status.SettingsRevision = tx.State.revision + 1 // the one that this write takes
 	})
@@ -200,7 +200,7 @@ func (c DeleteNodePool) Apply(tx *Tx) (any, error) {
 
 	switch {
 	case !tx.hasMachinesToDelete(p):
-		del(tx, &tx.State.NodePools, p.Name)
+		tx.del(&tx.State.NodePools, p.Name)
 	case !p.Deleting:
 		p = tx.editPoolSettings(p, func(p *NodePool) { p.Deleting = true })
 	}
@@ -270,7 +270,7 @@ func (c DiscardPoolMachine) Apply(tx *Tx) (any, error) {
 	}
 
 	m = tx.condemn(m, tx.byActor("discarded", ""))
-	return edit(tx, &tx.State.PoolMachines, m, func(m *PoolMachine) { m.Discarded = true }), nil
+	return tx.edit(&tx.State.PoolMachines, m, func(m *PoolMachine) { m.Discarded = true }), nil
 }
 
 func checkVolumesOfNode(s *State, node string) error {

@@ -53,7 +53,7 @@ func (c AdvancePoolMachine) Apply(tx *Tx) (any, error) {
 	if m, err = c.move(tx, m); err != nil {
 		return nil, err
 	}
-	return edit(tx, &tx.State.PoolMachines, m, func(m *PoolMachine) { m.Reason, m.Error = c.Reason, c.Error }), nil
+	return tx.edit(&tx.State.PoolMachines, m, func(m *PoolMachine) { m.Reason, m.Error = c.Reason, c.Error }), nil
 }
 
 func (c AdvancePoolMachine) move(tx *Tx, m *PoolMachine) (*PoolMachine, error) {
@@ -61,7 +61,7 @@ func (c AdvancePoolMachine) move(tx *Tx, m *PoolMachine) (*PoolMachine, error) {
 	case c.From == c.To:
 		return m, nil
 	case c.From == PoolMachineRequested && c.To == PoolMachineCreated:
-		m = edit(tx, &tx.State.PoolMachines, m, func(m *PoolMachine) { m.Confirmed = true })
+		m = tx.edit(&tx.State.PoolMachines, m, func(m *PoolMachine) { m.Confirmed = true })
 		return tx.moveMachine(m, c.To, c.Reason), nil
 	case c.To == PoolMachineDeleting:
 		return c.condemn(tx, m)
@@ -102,12 +102,12 @@ func (tx *Tx) backOff(p *NodePool, zone, why string) {
 	backoffs := map[string]NodePoolBackoff{}
 	maps.Copy(backoffs, p.Status.Backoffs)
 	backoffs[zone] = NodePoolBackoff{Failures: b.Failures + 1, Until: tx.Meta.Time.Add(delay), Error: why}
-	edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status.Backoffs = backoffs })
+	tx.edit(&tx.State.NodePools, p, func(p *NodePool) { p.Status.Backoffs = backoffs })
 }
 
 // moveMachine puts a machine into a state.
 func (tx *Tx) moveMachine(m *PoolMachine, to PoolMachineState, reason string) *PoolMachine {
-	return edit(tx, &tx.State.PoolMachines, m, func(m *PoolMachine) {
+	return tx.edit(&tx.State.PoolMachines, m, func(m *PoolMachine) {
 		m.State, m.Reason, m.Since = to, reason, tx.Meta.Time
 	})
 }
@@ -135,7 +135,7 @@ func (tx *Tx) entomb(m *PoolMachine) (*PoolMachine, error) {
 	switch {
 	case !hasPool:
 	case p.Deleting && !tx.hasMachinesToDelete(p):
-		del(tx, &tx.State.NodePools, p.Name)
+		tx.del(&tx.State.NodePools, p.Name)
 	case m.Confirmed:
 		tx.addNodeSeconds(p, m.lifetimeSeconds())
 	}
@@ -146,7 +146,7 @@ func (tx *Tx) entomb(m *PoolMachine) (*PoolMachine, error) {
 func (m *PoolMachine) lifetimeSeconds() int64 { return int64(m.Since.Sub(m.RequestedAt) / time.Second) }
 
 func (tx *Tx) addNodeSeconds(p *NodePool, seconds int64) {
-	edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status.NodeSeconds = max(0, p.Status.NodeSeconds+seconds) })
+	tx.edit(&tx.State.NodePools, p, func(p *NodePool) { p.Status.NodeSeconds = max(0, p.Status.NodeSeconds+seconds) })
 }
 
 // DeleteUnknownMachine gives a machine that has been reported as unknown for long enough a row, in the state deleting.
@@ -181,7 +181,7 @@ func (c DeleteUnknownMachine) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, nounPoolMachine, c.ID, "has not been unknown for %s", UnknownMachineGrace)
 	}
 
-	return put(tx, &tx.State.PoolMachines, &PoolMachine{
+	return tx.put(&tx.State.PoolMachines, &PoolMachine{
 		ID: c.ID, Pool: p.Name, State: PoolMachineDeleting, Reason: "the provider lists it, and the cluster does not know it",
 		RequestedAt: since, Since: tx.Meta.Time,
 	}), nil
@@ -203,7 +203,7 @@ func (c ForgetPoolMachines) Apply(tx *Tx) (any, error) {
 
 	for _, m := range collect(tx.PoolMachines.All()) {
 		if m.IsForgettable(tx.Meta.Time) {
-			del(tx, &tx.State.PoolMachines, m.ID)
+			tx.del(&tx.State.PoolMachines, m.ID)
 		}
 	}
 	return nil, nil

@@ -61,7 +61,7 @@ func (tx *Tx) noteMachineJoined(n *Node) {
 	}
 
 	tx.dropInvitations(func(i *Invitation) bool { return i.Node == m.ID })
-	m = edit(tx, &tx.State.PoolMachines, m, func(m *PoolMachine) {
+	m = tx.edit(&tx.State.PoolMachines, m, func(m *PoolMachine) {
 		m.State, m.Reason, m.Error, m.Confirmed = PoolMachineJoined, "", "", true
 		m.Since, m.JoinedAt = tx.Meta.Time, tx.Meta.Time
 	})
@@ -70,7 +70,7 @@ func (tx *Tx) noteMachineJoined(n *Node) {
 	if !hasPool {
 		return
 	}
-	edit(tx, &tx.State.NodePools, p, func(p *NodePool) {
+	tx.edit(&tx.State.NodePools, p, func(p *NodePool) {
 		took := Duration(m.JoinedAt.Sub(m.RequestedAt))
 		p.Status.JoinTime = Duration(((p.Status.JoinTime.Or(took.Std()) + took) / 2).Std().Round(time.Millisecond))
 
@@ -255,7 +255,7 @@ func (tx *Tx) dropPoolMember(name string) {
 	if !tx.Members.Has(name) {
 		return
 	}
-	del(tx, &tx.State.Members, name)
+	tx.del(&tx.State.Members, name)
 
 	if tx.KeyRenewalOwedSince().IsZero() {
 		tx.setKeyRenewalOwed(tx.Meta.Time)
@@ -274,7 +274,7 @@ func (s *State) KeyRenewalOwedSince() time.Time {
 func (tx *Tx) setKeyRenewalOwed(since time.Time) {
 	info, exists := tx.Clusters.Get(clusterKey)
 	if exists && !info.KeyRenewalOwed.Equal(since) {
-		edit(tx, &tx.State.Clusters, info, func(info *ClusterInfo) { info.KeyRenewalOwed = since })
+		tx.edit(&tx.State.Clusters, info, func(info *ClusterInfo) { info.KeyRenewalOwed = since })
 	}
 }
 

@@ -68,7 +68,7 @@ func (c ResizeNodePool) Apply(tx *Tx) (any, error) {
 	}
 
 	decision := NodePoolDecision{At: tx.Meta.Time, From: c.From, To: c.To, Reasons: clipReasons(c.Reasons)}
-	return edit(tx, &tx.State.NodePools, p, func(p *NodePool) {
+	return tx.edit(&tx.State.NodePools, p, func(p *NodePool) {
 		kept := p.Status.Decisions[:min(len(p.Status.Decisions), maxPoolDecisions-1)]
 		p.Status.Decisions = append([]NodePoolDecision{decision}, kept...)
 	}), nil
@@ -115,10 +115,10 @@ func (tx *Tx) requestMachine(p *NodePool, r MachineRequest) error {
 		return err
 	}
 	invitation, _ := tx.Invitations.Get(id)
-	edit(tx, &tx.State.Invitations, invitation, func(i *Invitation) { i.Node = id })
+	tx.edit(&tx.State.Invitations, invitation, func(i *Invitation) { i.Node = id })
 
 	now := tx.Meta.Time
-	put(tx, &tx.State.PoolMachines, &PoolMachine{ID: id, Pool: p.Name, Zone: r.Zone, State: PoolMachineRequested, RequestedAt: now, Since: now})
+	tx.put(&tx.State.PoolMachines, &PoolMachine{ID: id, Pool: p.Name, Zone: r.Zone, State: PoolMachineRequested, RequestedAt: now, Since: now})
 	return nil
 }
 
@@ -212,9 +212,9 @@ func (c RecordNodePoolStatus) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(TooLarge, nounNodePool, p.Name, "has too many machines in its status")
 	}
 
-	p = edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status = c.Status(p.Status) })
+	p = tx.edit(&tx.State.NodePools, p, func(p *NodePool) { p.Status = c.Status(p.Status) })
 	if p.Deleting && !tx.hasMachinesToDelete(p) {
-		del(tx, &tx.State.NodePools, p.Name)
+		tx.del(&tx.State.NodePools, p.Name)
 	}
 	return p, nil
 }

@@ -152,7 +152,7 @@ func (c BeginReshard) Apply(tx *Tx) (any, error) {
 	if err := tx.stageLayout(k, r); err != nil {
 		return nil, err
 	}
-	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = r }), nil
+	return tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = r }), nil
 }
 
 // stageLayout creates the keyspace that a reshard fills.
@@ -177,7 +177,7 @@ func (tx *Tx) stageLayout(k *Keyspace, r *Reshard) error {
 	}
 	target := staged.WithLayout(*r.To)
 	tx.makeShards(target)
-	put(tx, &tx.State.Keyspaces, target)
+	tx.put(&tx.State.Keyspaces, target)
 	return nil
 }
 
@@ -225,7 +225,7 @@ func (tx *Tx) abortCopy(k *Keyspace, reason string) *Keyspace {
 	tx.dropReshardTarget(k)
 	ended := k.Reshard.ended(ReshardAborted, tx.Meta.Time)
 	ended.Reason = reason
-	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = ended })
+	return tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = ended })
 }
 
 // replicateTargetLike gives the target of a keyspace's reshard the keyspace's replicas and placement.
@@ -235,7 +235,7 @@ func (tx *Tx) replicateTargetLike(k *Keyspace) {
 		return
 	}
 
-	edit(tx, &tx.State.Keyspaces, target, func(t *Keyspace) {
+	tx.edit(&tx.State.Keyspaces, target, func(t *Keyspace) {
 		t.Replicas, t.MinInSync = k.Replicas, k.MinInSync
 		t.Grows, t.Placement = k.Grows, k.Placement
 	})
@@ -273,5 +273,5 @@ func (c RecordReshardPause) Apply(tx *Tx) (any, error) {
 
 	r := *k.Reshard
 	r.Paused = c.Paused
-	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = &r }), nil
+	return tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = &r }), nil
 }

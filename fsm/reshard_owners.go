@@ -12,7 +12,7 @@ func (tx *Tx) beginReleasing(k *Keyspace, r *Reshard) (*Keyspace, error) {
 	}
 
 	r.State = ReshardReleasing
-	k = edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = r })
+	k = tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = r })
 	return k, tx.editShards(k, k.Shards, func(n int) int { return n }, func(n int, s *Shard) {
 		if k.IsReshardSource(n) {
 			s.Next, s.Asked = "", 0
@@ -65,20 +65,20 @@ func (tx *Tx) switchOwned(k *Keyspace, generation uint64) (*Keyspace, error) {
 	next.Generation = generation
 	next.Reshard = k.Reshard.ended(ReshardSwitched, tx.Meta.Time)
 	next.UpdatedAt = tx.Meta.Time
-	return put(tx, &tx.State.Keyspaces, next), nil
+	return tx.put(&tx.State.Keyspaces, next), nil
 }
 
 // replaceShards gives a keyspace with owners other shards.
 func (tx *Tx) replaceShards(keyspace string, shards []Shard) {
 	for _, row := range collect(tx.Shards.Prefix(keyspace + "/")) {
 		if row.First >= len(shards) {
-			del(tx, &tx.State.Shards, shardRowKey(keyspace, row.First))
+			tx.del(&tx.State.Shards, shardRowKey(keyspace, row.First))
 		}
 	}
 
 	first := 0
 	for part := range slices.Chunk(shards, shardsInRow) {
-		put(tx, &tx.State.Shards, &ShardRow{Keyspace: keyspace, First: first, Shards: part})
+		tx.put(&tx.State.Shards, &ShardRow{Keyspace: keyspace, First: first, Shards: part})
 		first += len(part)
 	}
 }

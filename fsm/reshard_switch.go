@@ -58,7 +58,7 @@ func (c SwitchLayout) Apply(tx *Tx) (any, error) {
 
 	tx.dropKeyspace(target.Name)
 	tx.replaceReplicas(k.Name, shards)
-	return put(tx, &tx.State.Keyspaces, next), nil
+	return tx.put(&tx.State.Keyspaces, next), nil
 }
 
 func errNotResharding(k *Keyspace) error {
@@ -85,13 +85,13 @@ func (c SwitchLayout) checkHeld(k *Keyspace, sources, targets []Replicas) error 
 func (tx *Tx) replaceReplicas(keyspace string, shards []Replicas) {
 	for _, row := range collect(tx.Replicas.Prefix(keyspace + "/")) {
 		if row.First >= len(shards) {
-			del(tx, &tx.State.Replicas, row.Key())
+			tx.del(&tx.State.Replicas, row.Key())
 		}
 	}
 
 	first := 0
 	for part := range slices.Chunk(shards, shardsInRow) {
-		put(tx, &tx.State.Replicas, &ReplicaRow{Keyspace: keyspace, First: first, Shards: part})
+		tx.put(&tx.State.Replicas, &ReplicaRow{Keyspace: keyspace, First: first, Shards: part})
 		first += len(part)
 	}
 }
@@ -148,5 +148,5 @@ func (c AdoptLayout) Apply(tx *Tx) (any, error) {
 	unknown := Replicas{Epoch: tx.State.revision + 1, Version: tx.State.revision + 1}
 	tx.dropReshardTarget(k)
 	tx.replaceReplicas(k.Name, slices.Repeat([]Replicas{unknown}, max(0, next.Shards)))
-	return put(tx, &tx.State.Keyspaces, next), nil
+	return tx.put(&tx.State.Keyspaces, next), nil
 }

@@ -32,7 +32,7 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 		content := s.fork()
 		content.keep(NewState())
 		// The ID tells whose state it is. No version restores that row.
-		put(&Tx{State: content}, &content.Clusters, &ClusterInfo{ID: s.ClusterID()})
+		(&Tx{State: content}).put(&content.Clusters, &ClusterInfo{ID: s.ClusterID()})
 		content.VolumeSets = s.VolumeSets       // the cluster may not know them
 		(&Tx{State: content}).removeAllOutput() // or the log would have it
 		for _, k := range collect(content.Keyspaces.All()) {
@@ -100,7 +100,7 @@ func (s *State) ForBackup(recovery *KeyChain) *State {
 	b.Members, b.KeyChains, b.Invitations, b.Tokens = none.Members, none.KeyChains, none.Invitations, none.Tokens
 	b.ACMEAccounts = none.ACMEAccounts
 	if recovery != nil {
-		put(&Tx{State: b}, &b.KeyChains, recovery)
+		(&Tx{State: b}).put(&b.KeyChains, recovery)
 	}
 	return b
 }
@@ -252,7 +252,7 @@ func (c CommitRestore) replace(tx *Tx) error {
 	next.generation = max(old.generation, next.generation) + 1
 	*tx.State, tx.changes, tx.reset = next, nil, true
 	for name := range tx.Groups.All() {
-		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
+		tx.put(&tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
 	tx.mergeRestored(&old)
 	return nil

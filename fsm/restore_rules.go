@@ -63,7 +63,7 @@ func (tx *Tx) quietForeignState(reason string) {
 func (tx *Tx) pauseCrons(string) {
 	for _, c := range collect(tx.Crons.All()) {
 		if !c.Paused {
-			edit(tx, &tx.State.Crons, c, func(c *Cron) { c.Paused = true })
+			tx.edit(&tx.State.Crons, c, func(c *Cron) { c.Paused = true })
 		}
 	}
 }
@@ -72,8 +72,8 @@ func (tx *Tx) pauseCrons(string) {
 func (tx *Tx) quietGroups(reason string) {
 	for _, name := range tx.MachineGroups() {
 		g, _ := tx.Groups.Get(name)
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.MinSize, g.Desired = 0, 0 })
-		put(tx, &tx.State.Suspensions, &Suspension{Group: name, Reason: reason, Actor: tx.Actor, Since: tx.Meta.Time})
+		tx.edit(&tx.State.Groups, g, func(g *Group) { g.MinSize, g.Desired = 0, 0 })
+		tx.put(&tx.State.Suspensions, &Suspension{Group: name, Reason: reason, Actor: tx.Actor, Since: tx.Meta.Time})
 	}
 
 	// The new nodes may have the names of the old ones. The row of a machine must go, or its node would terminate it.

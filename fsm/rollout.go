@@ -274,7 +274,7 @@ func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
 	for _, h := range tx.heldSecrets.Prefix(RolloutKey(r.Group, r.From.Rollout) + "/") {
 		r.Changes = append(r.Changes, "secret "+h.Secret.Name+" (new value)")
 	}
-	row := put(tx, &tx.State.Rollouts, &r)
+	row := tx.put(&tx.State.Rollouts, &r)
 	tx.dropOldRollouts(row)
 	return row
 }
@@ -329,7 +329,7 @@ func (tx *Tx) dropOldRollouts(newest *Rollout) {
 		}
 	}
 	for _, key := range old {
-		del(tx, &tx.State.Rollouts, key)
+		tx.del(&tx.State.Rollouts, key)
 	}
 }
 
@@ -354,9 +354,9 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 	watch := r.Watch
 	if to == RolloutSucceeded {
 		watch = tx.firstWatch(r, outcome)
-		delPrefix(tx, &tx.State.heldSecrets, r.Group+"/")
+		tx.delPrefix(&tx.State.heldSecrets, r.Group+"/")
 	}
-	return edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
+	return tx.edit(&tx.State.Rollouts, r, func(r *Rollout) {
 		if to == RolloutRollingBack && r.State != to {
 			r.Step, r.ProgressAt, r.JudgedFrom = 0, tx.Meta.Time, tx.Meta.Time
 			r.BaseSize = tx.baseSize(r.Group, r)

@@ -235,7 +235,7 @@ func (c ResumeRollout) Apply(tx *Tx) (any, error) {
 	if err := r.checkStep(RolloutRunning); err != nil {
 		return nil, err
 	}
-	edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time })
+	tx.edit(&tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time })
 	return tx.resume(r), nil
 }
 
@@ -270,7 +270,7 @@ func (s *State) CheckNewestRollout(group string, id int) error {
 // giveRelease stores a group with another release.
 func (tx *Tx) giveRelease(g *Group, r Release) {
 	if g.Release() != r {
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.setRelease(r); g.UpdatedAt = tx.Meta.Time })
+		tx.edit(&tx.State.Groups, g, func(g *Group) { g.setRelease(r); g.UpdatedAt = tx.Meta.Time })
 	}
 }
 

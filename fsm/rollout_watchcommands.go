@@ -45,7 +45,7 @@ func (c AdvanceWatch) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	r = edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
+	r = tx.edit(&tx.State.Rollouts, r, func(r *Rollout) {
 		r.Watch.enter(c.State, c.Outcome, tx.Meta.Time)
 		r.Watch.New = c.New
 		r.Watch.Old = c.Old
@@ -143,7 +143,7 @@ func (tx *Tx) endWatch(group, outcome string, keep Release) {
 		return
 	}
 
-	edit(tx, &tx.State.Rollouts, r, func(r *Rollout) { r.Watch.enter(WatchEnded, outcome, tx.Meta.Time) })
+	tx.edit(&tx.State.Rollouts, r, func(r *Rollout) { r.Watch.enter(WatchEnded, outcome, tx.Meta.Time) })
 	tx.releaseControl(group, r.From, keep == r.From)
 }
 
@@ -153,7 +153,7 @@ func (tx *Tx) releaseControl(group string, of Release, keep bool) {
 	switch {
 	case i == nil:
 	case keep || i.Protection.InForce(tx.Meta.Time):
-		edit(tx, &tx.State.Instances, i, func(i *Instance) { i.ControlOf = 0 })
+		tx.edit(&tx.State.Instances, i, func(i *Instance) { i.ControlOf = 0 })
 	default:
 		stop := StopInstances{Instances: []string{i.ID}, Cause: "the comparison with " + of.String() + " has ended"}
 		_, _ = stop.Apply(tx) // it refuses only unknown instances and old terms

@@ -277,7 +277,7 @@ func (tx *Tx) addRun(r Run) *Run {
 	tx.dropOldRuns(&r)
 
 	r.FirstRevision = tx.State.revision + 1
-	return put(tx, &tx.State.Runs, &r)
+	return tx.put(&tx.State.Runs, &r)
 }
 
 // moveRun stores a run in another state. Its end is progress for the rollout that waits for it.
@@ -285,9 +285,9 @@ func (tx *Tx) moveRun(r *Run, to RunState, reason string) *Run {
 	tx.notifyFailedRun(r, to, reason)
 	tx.recordCronRun(r, to, reason)
 	if awaited := tx.AwaitedRun(r.Group); to.Terminal() && awaited != nil && awaited.ID == r.ID {
-		edit(tx, &tx.State.Rollouts, tx.ActiveRollout(r.Group), func(o *Rollout) { o.ProgressAt, o.Waiting = tx.Meta.Time, "" })
+		tx.edit(&tx.State.Rollouts, tx.ActiveRollout(r.Group), func(o *Rollout) { o.ProgressAt, o.Waiting = tx.Meta.Time, "" })
 	}
-	return edit(tx, &tx.State.Runs, r, func(r *Run) {
+	return tx.edit(&tx.State.Runs, r, func(r *Run) {
 		if r.State, r.Reason = to, reason; to == RunPending {
 			r.Node, r.Instance, r.PlacedAt = "", "", time.Time{}
 		} else if to.Terminal() {
@@ -364,7 +364,7 @@ func (tx *Tx) loseRestoredRuns() {
 
 	for _, r := range collect(tx.Runs.All()) {
 		if r.NotBegun { // it may have been retried since
-			edit(tx, &tx.State.Runs, r, func(r *Run) { r.NotBegun = false })
+			tx.edit(&tx.State.Runs, r, func(r *Run) { r.NotBegun = false })
 		}
 	}
 }
@@ -455,7 +455,7 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if err := tx.placeOnVolumes(c.Group, c.Node); err != nil {
 		return nil, err
 	}
-	return edit(tx, &tx.State.Runs, r, func(r *Run) {
+	return tx.edit(&tx.State.Runs, r, func(r *Run) {
 		r.State, r.Reason, r.Node, r.Instance, r.Term, r.PlacedAt = RunPlanned, "", c.Node, c.ID, c.Term, tx.Meta.Time
 	}), nil
 }

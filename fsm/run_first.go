@@ -199,7 +199,7 @@ func (c AnswerRun) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", c.Group, "is moving to %s, which has no runFirst", rollout.To).
 			WithHint("finish the work by hand, then: paceline runs accept %s %d", c.Group, r.ID)
 	}
-	edit(tx, &tx.State.Runs, r, func(r *Run) { r.Answer = c.Answer })
+	tx.edit(&tx.State.Runs, r, func(r *Run) { r.Answer = c.Answer })
 	next := *rollout
 	if c.Answer == RetryRun && r.ID == rollout.Run {
 		next.Run = tx.addRun(Run{Group: g.Name, Release: rollout.To, RunSpec: r.RunSpec, First: true}).ID

@@ -24,7 +24,7 @@ func (tx *Tx) dropOldRuns(next *Run) {
 	}
 
 	for _, key := range old {
-		del(tx, &tx.State.Runs, key)
+		tx.del(&tx.State.Runs, key)
 	}
 }
 

@@ -221,11 +221,11 @@ func (c PutSecret) store(tx *Tx) (any, error) {
 	if tx.created = !exists; exists {
 		s.Version = old.Version + 1
 	}
-	put(tx, &tx.State.Secrets, s)
+	tx.put(&tx.State.Secrets, s)
 	for _, name := range tx.UsersOfSecret(c.Secret) {
 		g, _ := tx.Groups.Get(name)
 		if tx.Level() < LevelDeployments {
-			edit(tx, &tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
+			tx.edit(&tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
 		} else if !g.Deleting {
 			tx.rollOutSecret(g, c.Secret, old)
 		}
@@ -255,7 +255,7 @@ func (tx *Tx) rollOutSecret(g *Group, name string, old *Secret) {
 
 	if back := tx.LastGood(g); old != nil && tx.releaseGives(back, name) {
 		if h := (&heldSecret{g.Name, back.Rollout, *old}); !tx.heldSecrets.Has(h.key()) {
-			put(tx, &tx.State.heldSecrets, h)
+			tx.put(&tx.State.heldSecrets, h)
 		}
 	}
 	if tx.releaseGives(g.Release(), name) {
@@ -321,6 +321,6 @@ func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "secret", c.Secret, "is used by %s", strings.Join(users, ", ")).
 			WithHint("update the templates without it, and the groups to their new versions")
 	}
-	del(tx, &tx.State.Secrets, c.Secret)
+	tx.del(&tx.State.Secrets, c.Secret)
 	return nil, nil
 }

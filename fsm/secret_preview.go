@@ -5,7 +5,7 @@ func (s *State) AssumingSecrets(names []string) *State {
 	tx := &Tx{State: s.fork()}
 	for _, name := range names {
 		if !tx.Secrets.Has(name) {
-			put(tx, &tx.State.Secrets, &Secret{Name: name, Version: 1})
+			tx.put(&tx.State.Secrets, &Secret{Name: name, Version: 1})
 		}
 	}
 	return tx.State

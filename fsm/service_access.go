@@ -173,6 +173,6 @@ func (tx *Tx) keepAccessRules(g *Group, rules *Service, live *State) {
 		cause = "the service has a tcp listener in the restored snapshot, which cannot ask for a password, and was not published"
 	}
 
-	edit(tx, &tx.State.Groups, g, func(g *Group) { g.Service = service })
+	tx.edit(&tx.State.Groups, g, func(g *Group) { g.Service = service })
 	tx.record(g.Name, Activity{Type: ActivityKeptInternal, Cause: cause})
 }

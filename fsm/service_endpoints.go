@@ -79,10 +79,10 @@ func (tx *Tx) indexServices() {
 	}
 	for _, group := range touched {
 		if !tx.Groups.Has(group) {
-			del(tx, &tx.State.ServiceIndexes, group)
+			tx.del(&tx.State.ServiceIndexes, group)
 			continue
 		}
-		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: group, Index: tx.Meta.Index})
+		tx.put(&tx.State.ServiceIndexes, &ServiceIndex{Group: group, Index: tx.Meta.Index})
 	}
 }
 

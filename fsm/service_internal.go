@@ -141,7 +141,7 @@ func (tx *Tx) allocateInternalPort(except int) int {
 		}
 
 		if hasIdentity {
-			edit(tx, &tx.State.Clusters, cluster, func(c *ClusterInfo) { c.LastInternalPort = port })
+			tx.edit(&tx.State.Clusters, cluster, func(c *ClusterInfo) { c.LastInternalPort = port })
 		}
 		return port
 	}
@@ -199,14 +199,14 @@ func (tx *Tx) keepServicesPrivate(old *State) {
 			continue
 		}
 
-		g = edit(tx, &tx.State.Groups, g, func(g *Group) { g.Service = nil }) // frees its public ports
+		g = tx.edit(&tx.State.Groups, g, func(g *Group) { g.Service = nil }) // frees its public ports
 		service, listener := *live.Service, *live.Service.Internal
 		service.Internal = &listener
 		if tx.portsInUse()[listener.Port] {
 			listener.Port = tx.allocateInternalPort(0)
 		}
 		if listener.Port != 0 {
-			edit(tx, &tx.State.Groups, g, func(g *Group) { g.Service = &service })
+			tx.edit(&tx.State.Groups, g, func(g *Group) { g.Service = &service })
 		}
 
 		tx.record(name, Activity{Type: ActivityKeptInternal, Cause: "the service is public in the restored snapshot, and was not published"})

@@ -37,7 +37,7 @@ func (s *State) setOf(group string) (set SetName) {
 func (tx *Tx) rememberSet(g *Group) {
 	vs, exists := tx.VolumeSets.Get(g.Name)
 	if exists && g.Set != "" {
-		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.FormerSet = g.setName() })
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.FormerSet = g.setName() })
 	}
 }
 

@@ -56,7 +56,7 @@ func (tx *Tx) followSetNames() {
 	for _, set := range tx.changedSets() {
 		old, serving := tx.before.servingInstance(set), tx.servingInstance(set)
 		if serving != nil && serving.ClaimWaits {
-			edit(tx, &tx.State.Instances, serving, func(i *Instance) { i.ClaimWaits = false })
+			tx.edit(&tx.State.Instances, serving, func(i *Instance) { i.ClaimWaits = false })
 		}
 		tx.recordMove(set, old, serving)
 	}

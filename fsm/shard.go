@@ -238,7 +238,7 @@ func (tx *Tx) editShards(k *Keyspace, count int, shard func(n int) int, change f
 			change(n, &next[shard(n)-first])
 		}
 		if !slices.Equal(next, row.Shards) {
-			edit(tx, &tx.State.Shards, row, func(r *ShardRow) {
+			tx.edit(&tx.State.Shards, row, func(r *ShardRow) {
 				r.Shards = next
 				if slices.ContainsFunc(next, func(s Shard) bool { return s.Pin != "" }) {
 					r.Owners = k.Owners
@@ -259,7 +259,7 @@ func (tx *Tx) freeShards(before *State) {
 		}
 	}
 	for _, row := range collect(tx.Shards.All()) {
-		edit(tx, &tx.State.Shards, row, func(r *ShardRow) {
+		tx.edit(&tx.State.Shards, row, func(r *ShardRow) {
 			r.Owners = ""
 			r.Shards = slices.Clone(r.Shards)
 			for n := range r.Shards {

@@ -49,9 +49,9 @@ func (c SplitShards) Apply(tx *Tx) (any, error) {
 			}
 			row.Shards[n] = r
 		}
-		put(tx, &tx.State.Replicas, row)
+		tx.put(&tx.State.Replicas, row)
 	}
-	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) {
+	return tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) {
 		k.FirstShards = cmp.Or(k.FirstShards, k.Shards)
 		k.Shards, k.UpdatedAt = c.Shards, tx.Meta.Time
 		if tx.Level() >= LevelSafeguards {

@@ -69,7 +69,7 @@ func (c AttachStore) Apply(tx *Tx) (any, error) {
 	gone := uint64(0)
 	if other, has := tx.StoreOn(c.Node); has && other.ID != c.Store {
 		gone = other.Number
-		edit(tx, &tx.State.Stores, other, func(s *Store) { s.Node = "" })
+		tx.edit(&tx.State.Stores, other, func(s *Store) { s.Node = "" })
 	}
 	next := tx.State.revision + 1
 	s := Store{ID: c.Store, Number: next}
@@ -77,7 +77,7 @@ func (c AttachStore) Apply(tx *Tx) (any, error) {
 		s = *old
 	}
 	s.Node, s.Opened, s.Since = c.Node, c.Process, next
-	put(tx, &tx.State.Stores, &s)
+	tx.put(&tx.State.Stores, &s)
 	tx.leadAfterAttach(s.Number, gone)
 	tx.growKeyspaces()
 	tx.dropUnusedStores()
@@ -159,7 +159,7 @@ func (tx *Tx) dropUnusedStores() {
 	}
 	for _, s := range collect(tx.Stores.All()) {
 		if s.Node == "" && !used[s.Number] {
-			del(tx, &tx.State.Stores, s.ID)
+			tx.del(&tx.State.Stores, s.ID)
 		}
 	}
 }

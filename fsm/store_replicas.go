@@ -111,7 +111,7 @@ func (tx *Tx) editReplicaRow(row *ReplicaRow, change func(n int, r *Replicas) bo
 		next[n] = r
 	}
 	if next != nil {
-		edit(tx, &tx.State.Replicas, row, func(r *ReplicaRow) { r.Shards = next })
+		tx.edit(&tx.State.Replicas, row, func(r *ReplicaRow) { r.Shards = next })
 	}
 }
 
@@ -272,7 +272,7 @@ func (tx *Tx) leads(store uint64) bool {
 // do not come again.
 func (tx *Tx) distrustReplicas() {
 	if info, has := tx.Clusters.Get(clusterKey); has {
-		edit(tx, &tx.State.Clusters, info, func(c *ClusterInfo) { c.Recovered = tx.State.revision })
+		tx.edit(&tx.State.Clusters, info, func(c *ClusterInfo) { c.Recovered = tx.State.revision })
 	}
 	tx.State.revision += lostRevisions
 	tx.editReplicas(func(_ *Keyspace, _ int, r *Replicas) bool {

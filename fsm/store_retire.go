@@ -152,7 +152,7 @@ func (c RetireStore) Apply(tx *Tx) (any, error) {
 	}
 
 	if isAttached { // a late proposal that the store join a shard is dropped
-		edit(tx, &tx.State.Stores, own, func(s *Store) { s.Since = tx.State.revision + 1 })
+		tx.edit(&tx.State.Stores, own, func(s *Store) { s.Since = tx.State.revision + 1 })
 	}
 	tx.editReplicas(func(k *Keyspace, _ int, r *Replicas) bool {
 		if k.InMemory || !slices.Contains(r.InSync, own.Number) {

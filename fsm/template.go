@@ -357,7 +357,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 			return nil, err
 		}
 		tx.created = true
-		return put(tx, &tx.State.Templates, &t), nil
+		return tx.put(&tx.State.Templates, &t), nil
 	}
 	if err := tx.checkRevision("template", t.Name, c.IfRevision, old.Revision); err != nil {
 		return nil, err
@@ -369,10 +369,10 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 		return nil, err
 	}
 	if tx.versionsInUse(t.Name)[old.Version] {
-		put(tx, &tx.State.TemplateVersions, old)
+		tx.put(&tx.State.TemplateVersions, old)
 	}
 	t.Version = old.Version + 1
-	return put(tx, &tx.State.Templates, &t), nil
+	return tx.put(&tx.State.Templates, &t), nil
 }
 
 // DeleteTemplate removes a template that no group uses.
@@ -402,8 +402,8 @@ func (c DeleteTemplate) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunsNowhere(c.Template); err != nil {
 		return nil, err
 	}
-	del(tx, &tx.State.Templates, c.Template)
-	delPrefix(tx, &tx.State.TemplateVersions, c.Template+"/")
+	tx.del(&tx.State.Templates, c.Template)
+	tx.delPrefix(&tx.State.TemplateVersions, c.Template+"/")
 	return t, nil
 }
 
@@ -507,7 +507,7 @@ func (tx *Tx) dropUnusedVersions(name string) {
 	}
 
 	for _, key := range tx.surplusVersions(name, tx.versionsInUse(name)) {
-		del(tx, &tx.State.TemplateVersions, key)
+		tx.del(&tx.State.TemplateVersions, key)
 	}
 }
 

@@ -140,6 +140,6 @@ func (tx *Tx) handOverMachines(leaving string) {
 		}
 		heir := slices.MinFunc(near, func(a, b *Node) int { return cmp.Compare(load[a.Name], load[b.Name]) })
 		load[heir.Name]++
-		edit(tx, &tx.State.Instances, i, func(i *Instance) { i.Node = heir.Name })
+		tx.edit(&tx.State.Instances, i, func(i *Instance) { i.Node = heir.Name })
 	}
 }

@@ -325,13 +325,13 @@ func (tx *Tx) storeVolumes(vs *VolumeSet) *VolumeSet {
 	}
 
 	if len(vs.Volumes) == 0 && len(vs.Copies) == 0 {
-		del(tx, &tx.State.VolumeSets, vs.Group)
+		tx.del(&tx.State.VolumeSets, vs.Group)
 		return vs
 	}
 	if vs.Node != "" {
 		vs.bind(vs.Node)
 	}
-	return put(tx, &tx.State.VolumeSets, vs)
+	return tx.put(&tx.State.VolumeSets, vs)
 }
 
 // bind gives the set its node, which is to create the pending volumes.

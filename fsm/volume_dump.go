@@ -212,7 +212,7 @@ func (tx *Tx) markLoadingInstances(group string) {
 	isLoading := tx.IsLoading(group)
 	for _, i := range collect(tx.InstancesOf(group)) {
 		if !i.State.Terminal() && i.Loading != isLoading {
-			edit(tx, &tx.State.Instances, i, func(i *Instance) { i.Loading = isLoading })
+			tx.edit(&tx.State.Instances, i, func(i *Instance) { i.Loading = isLoading })
 		}
 	}
 }
@@ -288,7 +288,7 @@ func (c FinishLoad) Apply(tx *Tx) (any, error) {
 		tx.dropPartialFiles(vs)
 		vs = tx.storeVolumes(vs)
 	}
-	vs = edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Loading, vs.Load = "", nil })
+	vs = tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Loading, vs.Load = "", nil })
 	tx.markLoadingInstances(c.Group)
 	return vs, nil
 }

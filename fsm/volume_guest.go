@@ -30,7 +30,7 @@ func (vs *VolumeSet) guest(group string) VolumeGuest {
 
 func (tx *Tx) storeGuest(vs *VolumeSet, guest VolumeGuest) {
 	if vs.guest(guest.Group) != guest {
-		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Guests = append(vs.guestsExcept(guest.Group), guest) })
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Guests = append(vs.guestsExcept(guest.Group), guest) })
 	}
 }
 
@@ -42,7 +42,7 @@ func (vs *VolumeSet) guestsExcept(group string) []VolumeGuest {
 func (tx *Tx) forgetGuest(group string) {
 	for _, vs := range collect(tx.VolumeSets.All()) {
 		if others := vs.guestsExcept(group); len(others) < len(vs.Guests) {
-			edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Guests = others })
+			tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Guests = others })
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (tx *Tx) markStarted(group string, r Release) {
 		}
 	}
 	if !slices.Equal(vs.Volumes, old.Volumes) {
-		put(tx, &tx.State.VolumeSets, vs)
+		tx.put(&tx.State.VolumeSets, vs)
 	}
 }
 

@@ -303,7 +303,7 @@ func (tx *Tx) storeAttached(vs, old *VolumeSet) error {
 func (tx *Tx) releaseHold(group string) {
 	vs, exists := tx.VolumeSets.Get(group)
 	if exists && vs.Held != "" {
-		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Held, vs.HeldFor = "", nil })
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Held, vs.HeldFor = "", nil })
 	}
 }
 

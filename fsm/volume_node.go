@@ -91,7 +91,7 @@ func (c BeginRemoval) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	edit(tx, &tx.State.Nodes, n, func(n *Node) { n.RemovalAt = tx.Meta.Time })
+	tx.edit(&tx.State.Nodes, n, func(n *Node) { n.RemovalAt = tx.Meta.Time })
 	return nil, nil
 }
 

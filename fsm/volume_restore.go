@@ -59,7 +59,7 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 		}
 
 		if from.FilesByDefault && !live.FilesByDefault { // it belongs to the group, which is the restored one now
-			live = edit(tx, &tx.State.VolumeSets, live, func(vs *VolumeSet) { vs.FilesByDefault = true })
+			live = tx.edit(&tx.State.VolumeSets, live, func(vs *VolumeSet) { vs.FilesByDefault = true })
 		}
 
 		vs := live.clone()
@@ -118,8 +118,8 @@ func (s *State) runsAsBefore(g *Group, old *State, r Release) bool {
 // forgetDirectories drops all that a restored set says about disks, before a load gives it new volumes.
 func (tx *Tx) forgetDirectories(group string) {
 	restored, exists := tx.VolumeSets.Get(group)
-	del(tx, &tx.State.VolumeSets, group)
+	tx.del(&tx.State.VolumeSets, group)
 	if exists && restored.FilesByDefault {
-		put(tx, &tx.State.VolumeSets, &VolumeSet{Group: group, FilesByDefault: true})
+		tx.put(&tx.State.VolumeSets, &VolumeSet{Group: group, FilesByDefault: true})
 	}
 }

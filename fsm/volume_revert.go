@@ -166,12 +166,12 @@ func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *Vo
 		return stored
 	}
 
-	g = edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }) // failures on other data hold no launch back
+	g = tx.edit(&tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }) // failures on other data hold no launch back
 	err = tx.returnToVersion(g, to.Template, cause)
 
 	g, _ = tx.Groups.Get(g.Name)
 	stored, _ = tx.VolumeSets.Get(g.Name)
-	return edit(tx, &tx.State.VolumeSets, stored, func(vs *VolumeSet) {
+	return tx.edit(&tx.State.VolumeSets, stored, func(vs *VolumeSet) {
 		if err != nil {
 			vs.Held = truncateReason(fmt.Sprintf("%s, but the version that last ran on its volumes cannot start: %v", cause, err))
 			vs.HeldFor = &to

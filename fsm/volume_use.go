@@ -164,7 +164,7 @@ func (tx *Tx) noteHealthyOnVolumes(id string) {
 
 	vs, exists := tx.VolumeSets.Get(i.Group)
 	if exists && vs.Healthy != i.Release() && len(tx.MountsOf(i.Release())) > 0 {
-		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Healthy = i.Release() })
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Healthy = i.Release() })
 	}
 }
 
@@ -280,7 +280,7 @@ func (c ReportPrepared) Apply(tx *Tx) (any, error) {
 		guest.Prepared, guest.Node = prepared, c.Node
 		tx.storeGuest(vs, guest)
 	case vs.Prepared != prepared:
-		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Prepared = prepared })
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Prepared = prepared })
 	}
 	return nil, nil
 }

@@ -118,7 +118,7 @@ func (f *boundedFile) release() {
 	}
 }
 
-func withFile[T any](f *boundedFile, use func(File) (T, error)) (result T, err error) {
+func (f *boundedFile) withFile[T any](use func(File) (T, error)) (result T, err error) {
 	file, err := f.acquire(f.files.Files.Open)
 	if err != nil {
 		return result, err
@@ -128,7 +128,7 @@ func withFile[T any](f *boundedFile, use func(File) (T, error)) (result T, err e
 }
 
 func (f *boundedFile) do(use func(File) error) error {
-	_, err := withFile(f, func(file File) (struct{}, error) { return struct{}{}, use(file) })
+	_, err := f.withFile(func(file File) (struct{}, error) { return struct{}{}, use(file) })
 	return err
 }
 
@@ -139,7 +139,7 @@ func (f *boundedFile) keepOpen() {
 }
 
 func (f *boundedFile) ReadAt(b []byte, at int64) (int, error) {
-	return withFile(f, func(file File) (int, error) { return file.ReadAt(b, at) })
+	return f.withFile(func(file File) (int, error) { return file.ReadAt(b, at) })
 }
 
 func (f *boundedFile) readCached(b []byte, at int64) bool {
@@ -153,7 +153,7 @@ func (f *boundedFile) readCached(b []byte, at int64) bool {
 
 func (f *boundedFile) WriteAt(b []byte, at int64) (int, error) {
 	f.keepOpen()
-	return withFile(f, func(file File) (int, error) { return file.WriteAt(b, at) })
+	return f.withFile(func(file File) (int, error) { return file.WriteAt(b, at) })
 }
 
 func (f *boundedFile) Allocate(size int64) error {
@@ -161,7 +161,7 @@ func (f *boundedFile) Allocate(size int64) error {
 	return f.do(func(file File) error { return file.Allocate(size) })
 }
 
-func (f *boundedFile) Size() (int64, error) { return withFile(f, File.Size) }
+func (f *boundedFile) Size() (int64, error) { return f.withFile(File.Size) }
 
 func (f *boundedFile) Sync() error { return f.do(File.Sync) }
 

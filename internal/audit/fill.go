@@ -14,7 +14,7 @@ func (t *Trail) fill(ctx context.Context) {
 	if err != nil || len(files.Gaps) == 0 {
 		return
 	}
-	nodes, missing, err := ask[covers](ctx, t, request{Covers: true})
+	nodes, missing, err := t.ask[covers](ctx, request{Covers: true})
 	if err != nil {
 		return
 	}

@@ -19,7 +19,7 @@ func (t *Trail) List(ctx context.Context, q client.AuditQuery) (*client.AuditLis
 	if err != nil {
 		return nil, err
 	}
-	own, missing, err := ask[[]fsm.AuditRecord](ctx, t, request{Own: &q})
+	own, missing, err := t.ask[[]fsm.AuditRecord](ctx, request{Own: &q})
 	if err != nil {
 		return nil, err
 	}

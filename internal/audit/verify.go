@@ -85,7 +85,7 @@ func (t *Trail) Serve(_ context.Context, raw []byte) ([]byte, error) {
 }
 
 // ask sends a request to all nodes and decodes the answers.
-func ask[T any](ctx context.Context, t *Trail, req request) (answers map[string]T, missing []string, err error) {
+func (t *Trail) ask[T any](ctx context.Context, req request) (answers map[string]T, missing []string, err error) {
 	raw, err := json.Marshal(req)
 	if err != nil {
 		return nil, nil, err
@@ -209,7 +209,7 @@ func (f *files) lines(s Span) (extract, error) {
 func (t *Trail) Verify(ctx context.Context) (*client.AuditReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	nodes, missing, err := ask[covers](ctx, t, request{Check: true})
+	nodes, missing, err := t.ask[covers](ctx, request{Check: true})
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +240,7 @@ func (t *Trail) compare(ctx context.Context, s Span, nodes map[string]Coverage, 
 		if len(report.Differences) >= maxFindings {
 			return nil
 		}
-		sums, _, err := ask[[]string](ctx, t, request{Hash: &stretch})
+		sums, _, err := t.ask[[]string](ctx, request{Hash: &stretch})
 		if err != nil {
 			return err
 		}
@@ -281,7 +281,7 @@ func differ(sums map[string][]string, n int) bool {
 // show adds what the nodes have at an index to a report.
 func (t *Trail) show(ctx context.Context, index uint64, nodes map[string]Coverage, report *client.AuditReport) error {
 	at := Span{index, index}
-	got, _, err := ask[extract](ctx, t, request{Lines: &at})
+	got, _, err := t.ask[extract](ctx, request{Lines: &at})
 	if err != nil {
 		return err
 	}

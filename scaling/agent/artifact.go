@@ -25,21 +25,21 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 	}
 
 	if len(t.Files) > 0 {
-		w.binds, err = whileWanted(ctx, w, func(ctx context.Context) ([]driver.Bind, error) { return w.agent.fetchFiles(ctx, t) })
+		w.binds, err = w.whileWanted(ctx, func(ctx context.Context) ([]driver.Bind, error) { return w.agent.fetchFiles(ctx, t) })
 		if err != nil {
 			return driver.Status{}, err
 		}
 	}
 
 	if len(t.Links) > 0 || w.hasDurableKeys(t) {
-		w.linkVariables, err = whileWanted(ctx, w, func(ctx context.Context) (map[string]string, error) { return w.awaitLinks(ctx, t) })
+		w.linkVariables, err = w.whileWanted(ctx, func(ctx context.Context) (map[string]string, error) { return w.awaitLinks(ctx, t) })
 		if err != nil {
 			return driver.Status{}, err
 		}
 	}
 
 	if len(t.Volumes) > 0 {
-		release, err := whileWanted(ctx, w, func(ctx context.Context) (func(), error) { return w.acquireVolumes(ctx, t) })
+		release, err := w.whileWanted(ctx, func(ctx context.Context) (func(), error) { return w.acquireVolumes(ctx, t) })
 		if err != nil {
 			return driver.Status{}, err
 		}
@@ -51,14 +51,14 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 	}
 
 	if t.Driver == fsm.DriverDocker {
-		return whileWanted(ctx, w, w.launch)
+		return w.whileWanted(ctx, w.launch)
 	}
 	return w.launch(ctx)
 }
 
 // fetch returns the directory of an artifact, unless the instance is given up first.
 func (w *worker) fetch(ctx context.Context, digest string) (string, error) {
-	return whileWanted(ctx, w, func(ctx context.Context) (string, error) { return w.agent.artifactDir(ctx, digest) })
+	return w.whileWanted(ctx, func(ctx context.Context) (string, error) { return w.agent.artifactDir(ctx, digest) })
 }
 
 func (a *Agent) artifactDir(ctx context.Context, digest string) (string, error) {
@@ -69,7 +69,7 @@ func (a *Agent) artifactDir(ctx context.Context, digest string) (string, error) 
 }
 
 // whileWanted cancels a step when the instance is given up. A step that succeeds anyway counts, so that its container is stopped.
-func whileWanted[T any](ctx context.Context, w *worker, step func(context.Context) (T, error)) (result T, err error) {
+func (w *worker) whileWanted[T any](ctx context.Context, step func(context.Context) (T, error)) (result T, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -128,22 +128,22 @@ func (t *table) LookupEncoded(key string) (*EncodedRow, error) {
 
 // All yields every row in key order.
 func (t *typed[P]) All() iter.Seq2[string, P] {
-	return func(yield func(string, P) bool) { ascend(&t.table, "", "", yield) }
+	return func(yield func(string, P) bool) { t.ascend("", "", yield) }
 }
 
 // From yields the rows whose key is pivot or greater, in key order.
 func (t *typed[P]) From(pivot string) iter.Seq2[string, P] {
-	return func(yield func(string, P) bool) { ascend(&t.table, pivot, "", yield) }
+	return func(yield func(string, P) bool) { t.ascend(pivot, "", yield) }
 }
 
 // Prefix yields the rows whose key begins with prefix, in key order.
 func (t *typed[P]) Prefix(prefix string) iter.Seq2[string, P] {
-	return func(yield func(string, P) bool) { ascend(&t.table, prefix, prefix, yield) }
+	return func(yield func(string, P) bool) { t.ascend(prefix, prefix, yield) }
 }
 
 // Backward yields the rows whose key begins with prefix, last key first.
 func (t *typed[P]) Backward(prefix string) iter.Seq2[string, P] {
-	return func(yield func(string, P) bool) { descend(&t.table, prefix, yield) }
+	return func(yield func(string, P) bool) { t.descend(prefix, yield) }
 }
 
 // Values yields every row in key order.
@@ -168,7 +168,7 @@ func (t *Rows) RowContains(key, text string) bool {
 // its closure would be compiled for each noun; the same goes for descend.
 //
 //go:noinline
-func ascend[P any](t *table, from, prefix string, yield func(string, P) bool) {
+func (t *table) ascend[P any](from, prefix string, yield func(string, P) bool) {
 	t.rows.Ascend(from, func(key string, r *row) bool {
 		return strings.HasPrefix(key, prefix) && yield(key, t.spec.decode(r).(P))
 	})
@@ -177,7 +177,7 @@ func ascend[P any](t *table, from, prefix string, yield func(string, P) bool) {
 // descend yields the rows whose key begins with prefix, last key first.
 //
 //go:noinline
-func descend[P any](t *table, prefix string, yield func(string, P) bool) {
+func (t *table) descend[P any](prefix string, yield func(string, P) bool) {
 	t.rows.Descend(prefix+"\xff", func(key string, r *row) bool {
 		return strings.HasPrefix(key, prefix) && yield(key, t.spec.decode(r).(P))
 	})

@@ -15,7 +15,7 @@ func (v *overview) addPools() {
 			Suspended: p.Suspended, Deleting: p.Deleting, Waiting: p.Status.Waiting,
 		})
 	}
-	v.out.Pools = troubledFirst(v, client.ProblemPool, pools, func(p client.PoolSummary) string { return p.Name })
+	v.out.Pools = v.troubledFirst(client.ProblemPool, pools, func(p client.PoolSummary) string { return p.Name })
 }
 
 // addMachines names the pools of nodes, and adds the machines that are no nodes yet, or no longer.

@@ -78,8 +78,8 @@ type groupTally struct {
 // status calls one method for each section.
 func (v *overview) status(node string, cluster client.ClusterStatus) client.Status {
 	v.out = client.Status{Node: node, At: v.now, AgeMs: v.age.Milliseconds(), Cluster: cluster, Unreported: v.diagnosis.Unreported}
-	v.out.Problems = append([]client.StatusProblem{}, firstRows(v, v.diagnosis.Problems)...)
-	v.out.Warnings = firstRows(v, v.diagnosis.Warnings)
+	v.out.Problems = append([]client.StatusProblem{}, v.firstRows(v.diagnosis.Problems)...)
+	v.out.Warnings = v.firstRows(v.diagnosis.Warnings)
 
 	v.addNodes()
 	v.addGroups()
@@ -93,7 +93,7 @@ func (v *overview) status(node string, cluster client.ClusterStatus) client.Stat
 
 // troubledFirst moves the rows with a problem or a warning of a kind to the front, and keeps as many
 // rows as a status has at most.
-func troubledFirst[T any](v *overview, kind string, rows []T, name func(T) string) []T {
+func (v *overview) troubledFirst[T any](kind string, rows []T, name func(T) string) []T {
 	rank := map[string]int{}
 	for _, p := range v.diagnosis.Warnings {
 		if p.Kind == kind {
@@ -109,12 +109,12 @@ func troubledFirst[T any](v *overview, kind string, rows []T, name func(T) strin
 	slices.SortStableFunc(rows, func(a, b T) int {
 		return cmp.Or(cmp.Compare(rank[name(a)], rank[name(b)]), cmp.Compare(name(a), name(b)))
 	})
-	return firstRows(v, rows)
+	return v.firstRows(rows)
 }
 
 func (v *overview) addKeyspaces() {
 	v.out.Totals.Keyspaces = len(v.diagnosis.Keyspaces)
-	v.out.Keyspaces = troubledFirst(v, client.ProblemKeyspace, v.diagnosis.Keyspaces, func(k client.KeyspaceSummary) string { return k.Name })
+	v.out.Keyspaces = v.troubledFirst(client.ProblemKeyspace, v.diagnosis.Keyspaces, func(k client.KeyspaceSummary) string { return k.Name })
 
 	v.out.ShardsByNode = map[string]map[string]int{}
 	for _, k := range v.out.Keyspaces {
@@ -159,7 +159,7 @@ func (v *overview) addNodes() {
 		v.out.Nodes = append(v.out.Nodes, *n)
 	}
 	v.out.Totals.Nodes = len(v.out.Nodes)
-	v.out.Nodes = troubledFirst(v, client.ProblemNode, v.out.Nodes, func(n client.NodeSummary) string { return n.Name })
+	v.out.Nodes = v.troubledFirst(client.ProblemNode, v.out.Nodes, func(n client.NodeSummary) string { return n.Name })
 }
 
 func (v *overview) addInstance(i *fsm.Instance) {
@@ -203,7 +203,7 @@ func (v *overview) addGroups() {
 		v.out.Groups = append(v.out.Groups, row)
 	}
 	v.out.Totals.Groups = len(v.out.Groups)
-	v.out.Groups = troubledFirst(v, client.ProblemGroup, v.out.Groups, func(g client.GroupSummary) string { return g.Name })
+	v.out.Groups = v.troubledFirst(client.ProblemGroup, v.out.Groups, func(g client.GroupSummary) string { return g.Name })
 	for k := range v.out.Groups {
 		v.out.Groups[k].Policies = v.policies(v.out.Groups[k].Name)
 	}
@@ -288,7 +288,7 @@ func (v *overview) addSessions() {
 	}
 
 	v.out.Sessions.Shared = v.state.Sessions.Data.Len()
-	v.out.StickyGroups = troubledFirst(v, client.ProblemGroup, sticky, func(g client.StickyGroupSummary) string { return g.Name })
+	v.out.StickyGroups = v.troubledFirst(client.ProblemGroup, sticky, func(g client.StickyGroupSummary) string { return g.Name })
 }
 
 func (v *overview) sessionsByNode(stats affinity.SessionStats) map[string]int {
@@ -303,7 +303,7 @@ func (v *overview) sessionsByNode(stats affinity.SessionStats) map[string]int {
 }
 
 // firstRows keeps as many rows as a status has at most.
-func firstRows[T any](v *overview, rows []T) []T {
+func (v *overview) firstRows[T any](rows []T) []T {
 	if len(rows) <= limits.MaxStatusRows {
 		return rows
 	}

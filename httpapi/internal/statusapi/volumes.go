@@ -16,5 +16,5 @@ func (v *overview) addVolumes() {
 			}
 		}
 	}
-	v.out.Volumes = troubledFirst(v, client.ProblemVolume, rows, func(row client.VolumeSummary) string { return row.Group })
+	v.out.Volumes = v.troubledFirst(client.ProblemVolume, rows, func(row client.VolumeSummary) string { return row.Group })
 }

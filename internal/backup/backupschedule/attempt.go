@@ -23,7 +23,7 @@ func (l *Loop) attempt(ctx context.Context, term uint64, b *fsm.BackupSchedule) 
 	prefix := filePrefix(l.Cluster.State().ClusterID(), b.Name)
 
 	isRunning := func(now *fsm.BackupSchedule) bool { return now.Status.Running.ID == id }
-	outcome, err := supervise(ctx, l, b, b.TimeoutOrDefault(), isRunning, func(ctx context.Context, target Target) (fsm.BackupOutcome, error) {
+	outcome, err := l.supervise(ctx, b, b.TimeoutOrDefault(), isRunning, func(ctx context.Context, target Target) (fsm.BackupOutcome, error) {
 		return l.save(ctx, target, b, prefix)
 	})
 	if ctx.Err() != nil {
@@ -99,7 +99,7 @@ func checkReadBack(r io.Reader, written fsm.BackupOutcome) error {
 
 func (l *Loop) applyRetention(ctx context.Context, term uint64, b *fsm.BackupSchedule, prefix string) {
 	isUnchanged := func(now *fsm.BackupSchedule) bool { return now.Keep <= b.Keep && !now.Paused }
-	result, err := supervise(ctx, l, b, pruneTimeout, isUnchanged, func(ctx context.Context, target Target) (r fsm.RecordBackupRetention, err error) {
+	result, err := l.supervise(ctx, b, pruneTimeout, isUnchanged, func(ctx context.Context, target Target) (r fsm.RecordBackupRetention, err error) {
 		if b.S3.UploadOnly {
 			return r, nil
 		}

@@ -141,7 +141,7 @@ var errCanceled = errors.New("the schedule was changed or deleted")
 
 // supervise runs work on a schedule's target until it ends, its time is up, the target hangs, or isWanted returns false for the schedule.
 // Calls to a dead file server ignore contexts, so work that does not stop is abandoned.
-func supervise[T any](ctx context.Context, l *Loop, b *fsm.BackupSchedule, timeout time.Duration, isWanted func(*fsm.BackupSchedule) bool, work func(context.Context, Target) (T, error)) (none T, err error) {
+func (l *Loop) supervise[T any](ctx context.Context, b *fsm.BackupSchedule, timeout time.Duration, isWanted func(*fsm.BackupSchedule) bool, work func(context.Context, Target) (T, error)) (none T, err error) {
 	name := b.Name
 	if _, isBusy := l.busy.LoadOrStore(name, true); isBusy {
 		return none, errors.New("an earlier attempt still hangs; check the target, or restart the node")

@@ -26,13 +26,13 @@ type Inspection[T any] func(ctx context.Context, image, artifact string) (T, err
 
 // ServeVolumes responds with the VOLUME paths of an image or an archive. A node without an engine does not call it.
 func (i *Images) ServeVolumes(declared Inspection[[]string]) {
-	serveInspection(i, callImageVolumes, declared)
+	i.serveInspection(callImageVolumes, declared)
 }
 
 // ServeHealthChecks responds with whether an image or an archive has a HEALTHCHECK. A node without an engine does not call it.
-func (i *Images) ServeHealthChecks(has Inspection[bool]) { serveInspection(i, callImageCheck, has) }
+func (i *Images) ServeHealthChecks(has Inspection[bool]) { i.serveInspection(callImageCheck, has) }
 
-func serveInspection[T any](i *Images, c rpc.Call[inspectRequest, T], inspect Inspection[T]) {
+func (i *Images) serveInspection[T any](c rpc.Call[inspectRequest, T], inspect Inspection[T]) {
 	c.Serve(i.cluster, func(ctx context.Context, req inspectRequest) (T, error) {
 		return inspect(ctx, req.Image, req.Artifact)
 	})
@@ -40,20 +40,20 @@ func serveInspection[T any](i *Images, c rpc.Call[inspectRequest, T], inspect In
 
 // ImageVolumes implements [httpapi.ImageInspector].
 func (i *Images) ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool) {
-	return inspectImage(ctx, i, callImageVolumes, group, t)
+	return i.inspectImage(ctx, callImageVolumes, group, t)
 }
 
 // ImageHasHealthCheck implements [httpapi.HealthCheckInspector].
 func (i *Images) ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool {
-	has, _ := inspectImage(ctx, i, callImageCheck, group, t)
+	has, _ := i.inspectImage(ctx, callImageCheck, group, t)
 	return has
 }
 
 // inspectImage asks all nodes about a template's image, and returns the response of the node whose name sorts first.
-func inspectImage[T any](ctx context.Context, i *Images, c rpc.Call[inspectRequest, T], group string, t *fsm.Template) (found T, known bool) {
+func (i *Images) inspectImage[T any](ctx context.Context, c rpc.Call[inspectRequest, T], group string, t *fsm.Template) (found T, known bool) {
 	request := inspectRequest{Image: t.Image, Artifact: t.Artifact}
 	if t.Artifact != "" {
-		return inspectArchive(ctx, i, c, group, request)
+		return i.inspectArchive(ctx, c, group, request)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
@@ -67,7 +67,7 @@ func inspectImage[T any](ctx context.Context, i *Images, c rpc.Call[inspectReque
 }
 
 // inspectArchive asks one node only, because it may have to fetch the archive.
-func inspectArchive[T any](ctx context.Context, i *Images, c rpc.Call[inspectRequest, T], group string, request inspectRequest) (found T, known bool) {
+func (i *Images) inspectArchive[T any](ctx context.Context, c rpc.Call[inspectRequest, T], group string, request inspectRequest) (found T, known bool) {
 	node := nodeForArchive(i.cluster.State(), group)
 	if node == "" {
 		return found, false

@@ -27,7 +27,7 @@ func NewSet(held map[string]*os.File) *Set {
 
 // Listen returns the held TCP socket of a name if that is bound to addr, and otherwise what open returns.
 func (s *Set) Listen(name, addr string, open func() (net.Listener, error)) (net.Listener, error) {
-	return take(s, name, open, func(f *os.File) (net.Listener, bool, error) {
+	return s.take(name, open, func(f *os.File) (net.Listener, bool, error) {
 		l, err := net.FileListener(f)
 		return l, err == nil && isBoundTo(l.Addr(), addr), err
 	})
@@ -44,14 +44,14 @@ func (s *Set) ListenDirect(name, addr string) (net.Listener, error) {
 
 // ListenPacket is [Set.Listen] for UDP.
 func (s *Set) ListenPacket(name, addr string, open func() (net.PacketConn, error)) (net.PacketConn, error) {
-	return take(s, name, open, func(f *os.File) (net.PacketConn, bool, error) {
+	return s.take(name, open, func(f *os.File) (net.PacketConn, bool, error) {
 		c, err := net.FilePacketConn(f)
 		return c, err == nil && isBoundTo(c.LocalAddr(), addr), err
 	})
 }
 
 // take returns a copy of a held socket if it fits, or else opens one.
-func take[S interface{ Close() error }](s *Set, name string, open func() (S, error), copyOf func(*os.File) (_ S, fits bool, _ error)) (socket S, err error) {
+func (s *Set) take[S interface{ Close() error }](name string, open func() (S, error), copyOf func(*os.File) (_ S, fits bool, _ error)) (socket S, err error) {
 	if s == nil {
 		return open()
 	}

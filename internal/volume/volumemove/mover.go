@@ -109,15 +109,15 @@ func (m *Mover) Reconcile() {
 		id := moveID{group: vs.Group, generation: vs.Move.Generation}
 		switch {
 		case vs.Node == m.cfg.Node && m.sources[id] == nil:
-			start(m, m.sources, id, newSource(m, id, vs))
+			m.start(m.sources, id, newSource(m, id, vs))
 		case vs.Move.To == m.cfg.Node && m.targets[id] == nil:
-			start(m, m.targets, id, newTarget(m, id, vs))
+			m.start(m.targets, id, newTarget(m, id, vs))
 		}
 	}
 }
 
 // start runs a part, and lists it for as long. The caller holds the mutex.
-func start[P interface{ run(context.Context) }](m *Mover, parts map[moveID]P, id moveID, part P) {
+func (m *Mover) start[P interface{ run(context.Context) }](parts map[moveID]P, id moveID, part P) {
 	parts[id] = part
 	m.work.Go(func() {
 		part.run(m.life)
