@@ -128,7 +128,7 @@ const tick = 10 * time.Millisecond
 // parseStat reads the user and system time from /proc/<pid>/stat. The name in it may hold
 // anything, so fields are counted from its last parenthesis.
 func parseStat(text string) (time.Duration, error) {
-	_, rest, ok := cutLast(text, ")")
+	_, rest, ok := strings.CutLast(text, ")")
 	f := strings.Fields(rest)
 	if !ok || len(f) < 13 {
 		return 0, fmt.Errorf("%q is not the status of a process", text)
@@ -136,14 +136,6 @@ func parseStat(text string) (time.Duration, error) {
 	user, err1 := strconv.ParseInt(f[11], 10, 64)
 	system, err2 := strconv.ParseInt(f[12], 10, 64)
 	return time.Duration(user+system) * tick, errors.Join(err1, err2)
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+len(sep):], true
 }
 
 // parseSchedstat reads the time on a processor, in nanoseconds, from

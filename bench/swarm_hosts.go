@@ -141,7 +141,7 @@ func (u *hostUse) addProcesses(proc string) {
 // readProcess returns no name for a process that has ended. The CPU time includes reaped children, such as health checks.
 func readProcess(dir string) (name string, cpu time.Duration, rssPages int64) {
 	stat, _ := os.ReadFile(filepath.Join(dir, "stat"))
-	head, rest, _ := cutLast(string(stat), ")")
+	head, rest, _ := strings.CutLast(string(stat), ")")
 	_, name, _ = strings.Cut(head, "(")
 
 	var user, system, childUser, childSystem int64

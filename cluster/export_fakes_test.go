@@ -110,8 +110,7 @@ func (f *Fake) Set(change func(*World)) {
 
 // Orders lets time pass, and returns the orders since the last call.
 func (f *Fake) Orders(after time.Duration) string {
-	<-time.After(after)
-	synctest.Wait()
+	synctest.Sleep(after)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer func() { f.orders = nil }()

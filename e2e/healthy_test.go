@@ -3,8 +3,11 @@
 package e2e_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,13 +35,19 @@ type healthyRun struct {
 }
 
 // TestHealthyHour rolls out, scales and writes keys under load. No node may report a problem or a warning, nobody
-// may be notified, and no replica may be dropped. The nodes use the wan profile, so that other tests can run beside it.
+// may be notified, no replica may be dropped, and no goroutine may leak. The nodes use the wan profile, so that other tests
+// can run beside it.
 func TestHealthyHour(t *testing.T) {
 	t.Parallel()
 	full(t)
 	length := time.Duration(trials(24)) * loadPeriod // an hour
 
-	f := running(t, 3, pythonFlags(t)...)
+	f := newFleet(t, 3, pythonFlags(t)...)
+	for _, n := range f.nodes {
+		n.flags = []string{"--debug-addr", n.debugAddr()}
+	}
+	f.startAll()
+	f.whole()
 	receiver := f.notified()
 	h := &healthyRun{f: f, sizes: map[time.Time]client.SizeChange{}, alarms: map[string]int{}}
 
@@ -58,7 +67,26 @@ func TestHealthyHour(t *testing.T) {
 	for _, e := range receiver.events() {
 		t.Errorf("notified at %s: %s %s %s: %s", e.At.Format(time.TimeOnly), e.Type, e.Code, e.Name, e.Message)
 	}
+	for _, n := range f.nodes {
+		h.checkGoroutines(n)
+	}
 	h.summarize(length, receiver)
+}
+
+func (n *node) debugAddr() string { return net.JoinHostPort(n.ip, "6060") }
+
+// checkGoroutines fails the test if a node has a goroutine that nothing can wake any more.
+func (h *healthyRun) checkGoroutines(n *node) {
+	t := h.f.t
+	response, err := n.http.Get("http://" + n.debugAddr() + "/debug/pprof/goroutineleak?debug=1")
+	must(t, err)
+	defer response.Body.Close()
+
+	profile, err := io.ReadAll(response.Body)
+	must(t, err)
+	if !bytes.HasPrefix(profile, []byte("goroutineleak profile: total 0\n")) {
+		h.failf("%s has leaked goroutines: %s", n.name, profile)
+	}
 }
 
 // repeat calls a function with a pause before each call, until the context ends.

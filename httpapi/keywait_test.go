@@ -109,22 +109,9 @@ func TestARevokedTokenGetsNoLaterValue(t *testing.T) {
 	}, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) })
 }
 
-// inProcess sends a client's requests to an API without a network.
-type inProcess struct{ *api }
-
-func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
-	response := p.send(httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), nil)).Result()
-	if err := r.Context().Err(); err != nil {
-		return nil, err
-	}
-
-	response.Request = r
-	return response, nil
-}
-
 func TestWaitKey(t *testing.T) {
 	withStore(t, func(t *testing.T, a *api, _ httpapi.Keys) {
-		c, err := client.New(client.Config{Endpoints: []string{"n1:7700"}, HTTP: &http.Client{Transport: inProcess{a}}})
+		c, err := client.New(client.Config{Endpoints: []string{"n1:7700"}, HTTP: httptest.NewTestServer(t, a.server).Client()})
 		must(t, err)
 
 		time.AfterFunc(3*time.Minute, func() { a.do("PUT", lockPath+"?ttl=3m", "me") }) // longer than one read waits

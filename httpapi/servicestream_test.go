@@ -179,8 +179,7 @@ func TestServiceStreamHeartbeat(t *testing.T) {
 		req.Header.Set("Accept", "text/event-stream")
 		var done sync.WaitGroup
 		done.Go(func() { a.server.ServeHTTP(w, req) })
-		<-time.After(time.Minute) // of the bubble
-		synctest.Wait()
+		synctest.Sleep(time.Minute) // of the bubble
 		if text := w.text(); strings.Count(text, ": still here\n\n") != 4 || strings.Count(text, "data: ") != 1 {
 			t.Errorf("in a minute: %s", text)
 		}

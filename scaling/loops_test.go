@@ -19,8 +19,7 @@ import (
 // elapse lets virtual time pass inside a synctest bubble.
 func elapse(d time.Duration) {
 	//archtest:ok virtual time of testing/synctest: nothing waits
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestReconcilerBringsAGroupUpAndFollowsIt(t *testing.T) {

@@ -113,8 +113,7 @@ func (f *loadedFleet) add() string {
 // run lets time pass, in which owners release what they are asked for. It returns the number of handovers.
 func (f *loadedFleet) run(d time.Duration) (handovers int) {
 	for range d / (5 * time.Second) {
-		time.Sleep(5 * time.Second) //archtest:ok virtual time
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		handovers += f.release()
 	}
 	return handovers

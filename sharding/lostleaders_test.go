@@ -59,8 +59,7 @@ func (p *probed) run(d time.Duration, hangs, isOff bool) int {
 	p.hangs, p.isOff, p.probes = hangs, isOff, 0
 	p.mu.Unlock()
 
-	<-time.After(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

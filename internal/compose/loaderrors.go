@@ -39,8 +39,8 @@ func lineIn(err error) int {
 
 func errSyntax(name string, err error) error {
 	text := err.Error()
-	if k := strings.LastIndex(text, ": "); k >= 0 {
-		text = text[k+2:]
+	if _, cause, found := strings.CutLast(text, ": "); found {
+		text = cause
 	}
 	if strings.Contains(text, "anchor") { // it would quote a password that begins with *
 		text = "an alias has no anchor"

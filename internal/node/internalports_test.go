@@ -119,8 +119,7 @@ func TestBridgesFollowTheContainersOfANode(t *testing.T) {
 		after := func(what string, b docker.Bridge, want ...string) (asked int) {
 			t.Helper()
 			h.locked(func() { h.bridge = b })
-			time.Sleep(5 * time.Second) //archtest:ok virtual time
-			synctest.Wait()
+			synctest.Sleep(5 * time.Second)
 
 			h.locked(func() {
 				asked = h.asked

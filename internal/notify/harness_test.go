@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -83,7 +84,7 @@ type world struct {
 	log      bytes.Buffer
 	term     uint64
 	depose   func()
-	conns    chan net.Conn
+	network  *http.Transport
 
 	mu        sync.Mutex
 	diagnosis notify.Diagnosis
@@ -96,7 +97,7 @@ type world struct {
 
 func simulate(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{cluster: newCluster(), t: t, began: time.Now(), registry: prometheus.NewRegistry(), conns: make(chan net.Conn), requests: map[string][]request{}}
+		w := &world{cluster: newCluster(), t: t, began: time.Now(), registry: prometheus.NewRegistry(), requests: map[string][]request{}}
 		metrics, err := notify.NewMetrics(w.registry)
 		if err != nil {
 			t.Fatal(err)
@@ -105,12 +106,10 @@ func simulate(t *testing.T, test func(w *world)) {
 			Cluster: w.cluster, Diagnose: w.diagnose, Sender: notify.NewSender("n1", plainSecrets{}, w.dial),
 			Metrics: metrics, Log: slog.New(slog.NewTextHandler(&w.log, nil)),
 		}
-		server := &http.Server{Handler: w}
-		go func() { _ = server.Serve(listener{w.conns}) }()
+		w.network = httptest.NewTestServer(t, w).Client().Transport.(*http.Transport)
 		w.elect()
 		defer func() {
 			w.depose()
-			_ = server.Close()
 			w.expectNoURL()
 		}()
 
@@ -119,33 +118,14 @@ func simulate(t *testing.T, test func(w *world)) {
 	})
 }
 
-type listener struct{ conns chan net.Conn }
-
-func (l listener) Accept() (net.Conn, error) {
-	if c, open := <-l.conns; open {
-		return c, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (l listener) Close() error {
-	close(l.conns)
-	return nil
-}
-
-func (l listener) Addr() net.Addr { return &net.UnixAddr{} }
-
-func (w *world) dial(context.Context, string, string) (net.Conn, error) {
+func (w *world) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	w.mu.Lock()
 	err := w.dialError
 	w.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-
-	near, far := net.Pipe()
-	w.conns <- far
-	return near, nil
+	return w.network.DialContext(ctx, network, address)
 }
 
 func (w *world) ServeHTTP(rw http.ResponseWriter, r *http.Request) {

@@ -133,8 +133,7 @@ func (w *world) restart() {
 
 // pass lets virtual time pass, and waits until nothing more happens.
 func (w *world) pass(d time.Duration) {
-	time.Sleep(d) //archtest:ok virtual time
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // sweep passes the time within which the agent compares everything.

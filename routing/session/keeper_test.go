@@ -32,8 +32,7 @@ func lead(t testing.TB, f *fake) (end func()) {
 
 // pass lets virtual time pass, and then what began in it end.
 func pass(d time.Duration) {
-	time.Sleep(d) //archtest:ok virtual time
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // keep runs a test with a keeper of a cluster that has its first key.

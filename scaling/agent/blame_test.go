@@ -59,8 +59,7 @@ func inFleet(t *testing.T, nodes int, fails launchFaults, test func(*fsmtest.Clu
 func deploy(c *fsmtest.Cluster, version string, size int) *fsm.Rollout {
 	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "app", Driver: "fake", Command: version}},
 		fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "app", MinSize: size, Desired: size, MaxSize: max(size, 1)}})
-	<-time.After(2 * time.Minute)
-	synctest.Wait()
+	synctest.Sleep(2 * time.Minute)
 	return c.State().LastRollout("web")
 }
 

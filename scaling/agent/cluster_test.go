@@ -316,8 +316,7 @@ func (w *world) launchAndWait(ids ...string) {
 
 // pass lets virtual time go by, until everything rests.
 func (w *world) pass(d time.Duration) {
-	<-time.After(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // runs says whether the driver has a live process of an instance.

@@ -81,8 +81,7 @@ func (w *world) pass(d time.Duration, fault string) fsm.BackupStatus {
 	w.fault = fault
 	w.mu.Unlock()
 
-	time.Sleep(d) //archtest:ok virtual time
-	synctest.Wait()
+	synctest.Sleep(d)
 	b, _ := w.State().BackupSchedules.Get("hourly")
 	return b.Status
 }

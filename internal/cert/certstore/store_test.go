@@ -103,8 +103,7 @@ func (w *world) start(challengesOnly bool) *certstore.Store {
 // settle lets the store's loop make its passes and retries.
 func settle() {
 	//archtest:ok virtual time of testing/synctest: nothing waits
-	time.Sleep(10 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(10 * time.Second)
 }
 
 func (w *world) fence(host string) fsm.CertificateFence {

@@ -210,12 +210,12 @@ func withEntries(k *fsm.Keyspace, added []string) (map[string]int, error) {
 	directory := map[string]int{}
 	maps.Copy(directory, k.Directory)
 	for _, entry := range added {
-		at := strings.LastIndexByte(entry, '=') // a key may have one too
-		shard, err := strconv.Atoi(entry[at+1:])
-		if at < 1 || err != nil {
+		key, number, _ := strings.CutLast(entry, "=") // a key may have one too
+		shard, err := strconv.Atoi(number)
+		if key == "" || err != nil {
 			return nil, exit.Usagef("--entry must be key=shard, such as 'acme:*=3', not %q", entry)
 		}
-		directory[entry[:at]] = shard
+		directory[key] = shard
 	}
 	return directory, nil
 }

@@ -64,8 +64,8 @@ func readMounts(cmd *cobra.Command) ([]fsm.VolumeMount, error) {
 // server checks the rest.
 func parseMount(text string) (m fsm.VolumeMount, err error) {
 	spec := text
-	if at := strings.LastIndex(text, ":"); at >= 0 && setmountOptions(&m, text[at+1:]) {
-		spec = text[:at]
+	if rest, options, found := strings.CutLast(text, ":"); found && setmountOptions(&m, options) {
+		spec = rest
 	}
 
 	name, path, hasPath := strings.Cut(spec, ":")

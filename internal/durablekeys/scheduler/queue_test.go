@@ -22,8 +22,7 @@ func TestRandomQueues(t *testing.T) {
 
 			var tickets []*scheduler.Ticket
 			for range 300 {
-				time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond) //archtest:ok virtual time
-				synctest.Wait()
+				synctest.Sleep(time.Duration(random.IntN(500)) * time.Millisecond)
 				if n := random.IntN(12); n < len(tickets) {
 					tickets[n].Leave(random.IntN(10) == 0)
 					tickets = slices.Delete(tickets, n, n+1)

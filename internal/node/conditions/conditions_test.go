@@ -26,8 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // elapse lets virtual time pass inside a synctest bubble.
 func elapse(d time.Duration) {
 	//archtest:ok virtual time of testing/synctest: nothing waits
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // world is a leader, and one node n1 with a monitor.

@@ -56,8 +56,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 		want := func(step string, serial int64, logged ...string) {
 			t.Helper()
 			//archtest:ok virtual time of testing/synctest: nothing waits
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 
 			pair, _ := certs.TrafficTLS().GetCertificate(nil)
 			if got := pair.Leaf.SerialNumber.Int64(); got != serial {

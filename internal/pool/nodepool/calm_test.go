@@ -47,8 +47,7 @@ func withCalm(t *testing.T, test func(c *calm, pass func(time.Duration))) {
 		})
 		test(c, func(d time.Duration) {
 			start()
-			<-time.After(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 		})
 	})
 }

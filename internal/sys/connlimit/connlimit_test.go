@@ -87,8 +87,7 @@ func hold(c *connlimit.Conn) (release func()) {
 }
 
 func pass(d time.Duration) {
-	<-time.After(d) // of the bubble
-	synctest.Wait()
+	synctest.Sleep(d) // of the bubble
 }
 
 func TestWhoIsEvicted(t *testing.T) {

@@ -16,8 +16,7 @@ const maxStacks = 16 << 20
 // bubbleGoroutines returns the stacks of all other goroutines in the caller's
 // synctest bubble.
 func bubbleGoroutines() []string {
-	time.Sleep(leakTimeout)
-	synctest.Wait()
+	synctest.Sleep(leakTimeout)
 	buf := make([]byte, maxStacks)
 	buf = buf[:runtime.Stack(buf, true)]
 	stacks := strings.Split(string(buf), "\n\n")

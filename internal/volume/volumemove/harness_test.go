@@ -40,8 +40,7 @@ func must(t testing.TB, err error) {
 }
 
 func sleep(d time.Duration) {
-	time.Sleep(d) //archtest:ok virtual time
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // world is two nodes with real managers and directories, one state, and a database that appends to a ledger.

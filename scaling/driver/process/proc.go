@@ -75,11 +75,11 @@ func readStat(pid int) (procStat, error) {
 // parseStat reads the fields after the command name, which may itself contain
 // spaces and parentheses.
 func parseStat(pid int, b []byte) (procStat, error) {
-	at := bytes.LastIndexByte(b, ')')
-	if at < 0 {
+	_, rest, found := bytes.CutLast(b, []byte(")"))
+	if !found {
 		return procStat{}, errNoProc
 	}
-	f := strings.Fields(string(b[at+1:]))
+	f := strings.Fields(string(rest))
 	if len(f) < 22 {
 		return procStat{}, errNoProc
 	}
