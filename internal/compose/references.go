@@ -161,18 +161,14 @@ func (r *reader) followInclude(doc document, item *yaml.Node, role fileRole) err
 		written[key] = scalarsOf(e.value)
 	}
 
-	envFiles, directory := written["env_file"], written["project_directory"]
-	if role.isIncluded && len(envFiles)+len(directory) > 0 { // the library would look in the working directory
-		return refusal(at, "move the entry to the first Compose file", "an include in an included file cannot have env_file or project_directory")
-	}
-	for _, n := range envFiles {
+	for _, n := range written["env_file"] {
 		if _, err := r.reference(doc, n, role.base, pathFile); err != nil {
 			return err
 		}
 	}
 
 	inner := fileRole{isIncluded: true}
-	for _, n := range directory {
+	for _, n := range written["project_directory"] {
 		var err error
 		if inner.base, err = r.reference(doc, n, role.base, pathDirectory); err != nil {
 			return err

@@ -228,6 +228,43 @@ func TestOverrideFilesAndProfiles(t *testing.T) {
 		fields: is(route, `{"listeners":[{"port":5432,"protocol":"tcp"}]}`, "group/shop-debug name", `"shop-debug"`), note: "compose.override.yaml:4: tty has no effect"})
 }
 
+// The library must open the files that the reader has checked, and not their namesakes in another directory.
+func TestANestedIncludeIsRelativeToItsProject(t *testing.T) {
+	const service = "services: {db: {image: db, command: $FROM, extends: {file: base.yaml, service: base}}}"
+
+	for name, c := range map[string]struct{ outer, base string }{
+		"the file's directory": {"sub/a.yaml", "sub/"},
+		"project_directory":    {"{path: sub/a.yaml, project_directory: other}", "other/"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := web("tty: true", "include: ["+c.outer+"]").
+				with("sub/a.yaml", "include: [{path: b.yaml, env_file: b.env, project_directory: inner}]")
+			for _, dir := range []string{"./", "sub/", "other/", "../outside/"} {
+				f[dir+"b.yaml"] = service
+				f[dir+"b.env"] = "FROM=" + dir
+				f[dir+"inner/base.yaml"] = "services: {base: {working_dir: /" + dir + "}}"
+			}
+			dir := f.write(t)
+			t.Chdir(filepath.Join(dir, "../outside"))
+
+			translateIn(t, dir, compose.Options{}, compose.Facts{}).expect(t, want{
+				fields: is("template/shop-db args", `["`+c.base+`"]`, "template/shop-db container.workingDir", `"/`+c.base+`"`)})
+		})
+	}
+}
+
+// A command that is split differently is a new version of its template, and needs a line in the changelog.
+func TestACommandAsText(t *testing.T) {
+	const args = "template/shop-web args"
+	runCases(t, []translationCase{
+		{"escapes in double quotes", web(`command: echo "a\tb\nc\\n\d"`), want{fields: is(args, `["echo","a\tb\nc\\nd"]`)}},
+		{"escapes in single quotes", web(`command: echo 'a\tb\n'`), want{fields: is(args, `["echo","a\\tb\\n"]`)}},
+		{"a continued line", web(`command: |`, `      serve \`, `      --fast`), want{fields: is(args, `["serve","--fast"]`)}},
+		{"an empty argument", web(`command: serve --save ""`), want{fields: is(args, `["serve","--save",""]`)}},
+		{"a number sign", web(`command: "echo #1"`), want{fields: is(args, `["echo","#1"]`)}},
+	})
+}
+
 func TestNothingOutsideTheProjectIsRead(t *testing.T) {
 	const secret, base = "../outside/secret.env", "../outside/compose.yaml"
 	including := func(entry string) files {
@@ -259,6 +296,8 @@ func TestNothingOutsideTheProjectIsRead(t *testing.T) {
 		"an include's directory":      including("{path: sub/ok.yaml, project_directory: ../outside}"),
 		"an include's .env":           including("sub/ok.yaml").with("sub/.env", "-> ../"+secret),
 		"an include in an include":    including("sub/a.yaml").with("sub/a.yaml", "include: [../"+base+"]"),
+		"a nested env_file":           including("sub/a.yaml").with("sub/a.yaml", "include: [{path: ok.yaml, env_file: l}]").with("sub/l", "-> ../"+secret),
+		"a nested directory":          including("sub/a.yaml").with("sub/a.yaml", "include: [{path: ok.yaml, project_directory: l}]").with("sub/l", "-> ../../outside"),
 		"a second document":           web("tty: true", "---", "include: ["+base+"]"),
 		"an include's mount":          including("sub/a.yaml").with("sub/a.yaml", "services: {a: {image: a, volumes: ['../../outside:/x:ro']}}"),
 	} {
