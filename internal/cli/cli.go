@@ -163,6 +163,12 @@ func newRoot(env *command.Env) *cobra.Command {
 	root.SetFlagErrorFunc(flagError)
 	root.SetHelpFunc(helpWithSuggestions(root))
 
+	showUsage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		command.ShortenBoolFlags(cmd)
+		return showUsage(cmd)
+	})
+
 	global := root.PersistentFlags()
 	env.Cluster.AddFlags(global)
 	global.StringVarP(&env.Out.Format, "output", "o", "table", "output format: table, wide, json, yaml, jsonl or name")

@@ -31,6 +31,7 @@ func GroupFlags(cmd *cobra.Command, groups []FlagGroup) {
 
 	// A usage template would be shorter, but it keeps the linker from dropping unused methods.
 	cmd.SetUsageFunc(func(c *cobra.Command) error {
+		ShortenBoolFlags(c)
 		_, err := io.WriteString(c.OutOrStderr(), groupedUsage(c, groups))
 		return err
 	})
