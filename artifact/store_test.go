@@ -202,7 +202,7 @@ func TestTreeStaysForARollback(t *testing.T) {
 			w.use("web", script(k))
 			w.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 1}})
 			if w.State().ActiveRollout("web") != nil {
-				w.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+				w.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded})
 			}
 		}
 		w.start()
@@ -219,8 +219,8 @@ func TestTreeStaysUnderARun(t *testing.T) {
 		must(t, err)
 		w.use("web", script(0))
 		w.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web"}},
-			fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"program"}}},
-			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r", Node: "a1"}},
+			fsm.StartRun{Group: "web", Command: []string{"program"}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, ID: "r", Node: "a1"},
 			fsm.DrainNode{Node: "a1", Drain: true})
 		w.start()
 		if w.pass(3 * time.Hour); !n.unpacked(script(0)) {

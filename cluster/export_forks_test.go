@@ -41,7 +41,7 @@ func DeniesOwnHistory(t *testing.T, entries ...fsm.Entry) (byState, byLog bool) 
 func NewGivesUp() func(leader string) bool {
 	g := &forkGuard{}
 	return func(leader string) bool {
-		return g.givesUp(clearance{leaderID: leaderID{name: leader}}, context.DeadlineExceeded)
+		return g.givesUp(clearance{name: leader}, context.DeadlineExceeded)
 	}
 }
 

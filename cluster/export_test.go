@@ -189,7 +189,7 @@ type LateNetwork struct {
 
 // NewLateNetwork returns one that is not held.
 func NewLateNetwork() *LateNetwork {
-	return &LateNetwork{tcpNetwork: tcpNetwork{log: slog.New(slog.DiscardHandler)}}
+	return &LateNetwork{log: slog.New(slog.DiscardHandler)}
 }
 
 // Dial implements [Network].

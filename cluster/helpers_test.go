@@ -81,7 +81,7 @@ var kept sync.Map
 // TLS under the race detector takes the time of both processors. The simulation and the
 // tests with real processes have closed clusters.
 func closed(c *cluster.Config) {
-	k := &cluster.Keys{Own: peer.NewSecret(), ClusterKey: cluster.ClusterKey{Secret: founders}, Shared: true}
+	k := &cluster.Keys{Own: peer.NewSecret(), Secret: founders, Shared: true}
 	k.Save = func(newest cluster.ClusterKey) error {
 		kept.Store(k, newest)
 		return nil

@@ -454,9 +454,9 @@ var errAbstains = errors.New("the node has lost its log and cannot vote until it
 func abstain(rpc raft.RPC) bool {
 	switch rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		rpc.Respond(&raft.RequestVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, nil)
+		rpc.Respond(&raft.RequestVoteResponse{ProtocolVersion: raft.ProtocolVersionMax}, nil)
 	case *raft.RequestPreVoteRequest:
-		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, nil)
+		rpc.Respond(&raft.RequestPreVoteResponse{ProtocolVersion: raft.ProtocolVersionMax}, nil)
 	case *raft.TimeoutNowRequest:
 		rpc.Respond(&raft.TimeoutNowResponse{}, errAbstains)
 	default:

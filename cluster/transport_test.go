@@ -71,7 +71,7 @@ func TestBusyNodeDoesNotCampaignAgainstANewLeader(t *testing.T) {
 		f.Set(func(*cluster.World) {})
 		disk := slowTerms{raft.NewInmemStore(), map[uint64]chan struct{}{6: make(chan struct{})}}
 		r, other, campaign := f.RunRaft(t, disk)
-		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2")}, Term: 6}
+		beat := &raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2"), Term: 6}
 		go func() { _ = other.AppendEntries("n1", "n1", beat, new(raft.AppendEntriesResponse)) }()
 		synctest.Wait()
 		go func() { _ = campaign(t.Context()) }()

@@ -66,7 +66,7 @@ func (r *trial) run(strike func()) {
 	defer tick.Stop()
 	var wg sync.WaitGroup
 	begun := 0
-	for n := 0; n < writesLimit; n++ {
+	for n := range writesLimit {
 		if n == writesAhead {
 			r.mu.Lock()
 			r.at = time.Now()

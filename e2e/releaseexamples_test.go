@@ -38,7 +38,7 @@ func TestOlderExampleAuction(t *testing.T) {
 	s.reachesLevel(from.Level)
 
 	program := s.copyFile("programs/auction.py", filepath.Join(examples, "auction/auction.py"))
-	a := &auctionFleet{keysFleet: keysFleet{fleet: s.fleet, group: "auction"}}
+	a := &auctionFleet{fleet: s.fleet, group: "auction"}
 	deploy := func() {
 		s.deploy("auction", "command: "+program+", environment: {DURATION: '4'}, "+patientCheck, 2, durableRoute)
 		s.settled("auction-data", len(s.nodes))

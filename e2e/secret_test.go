@@ -75,7 +75,7 @@ func (f *fleet) haveSecret(group, value string) (dirs []string) {
 		env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		must(f.t, err)
 		dir := ""
-		for _, entry := range strings.Split(string(env), "\x00") {
+		for entry := range strings.SplitSeq(string(env), "\x00") {
 			if d, is := strings.CutPrefix(entry, "PACELINE_SECRETS="); is {
 				dir = d
 			}

@@ -24,7 +24,7 @@ func execAs(group, user string) fsm.OpenConsole {
 }
 
 func runAs(group, user string) fsm.StartRun {
-	return fsm.StartRun{Group: group, RunSpec: fsm.RunSpec{Command: []string{"/sh"}}, User: user}
+	return fsm.StartRun{Group: group, Command: []string{"/sh"}, User: user}
 }
 
 func TestTheUserOfACommand(t *testing.T) {

@@ -39,8 +39,8 @@ func TestAConsoleTakesTheRightsOfARun(t *testing.T) {
 
 func TestOnlyItsCreatorAttachesToARun(t *testing.T) {
 	h := consoleCluster(t)
-	must(t, h.ask(h.actor("anna"), fsm.StartRun{Group: "shop-web", RunSpec: fsm.RunSpec{Command: []string{"/sh"}}, Interactive: true}))
-	h.must(fsm.PlaceRun{Group: "shop-web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "01R", Node: "n1"}})
+	must(t, h.ask(h.actor("anna"), fsm.StartRun{Group: "shop-web", Command: []string{"/sh"}, Interactive: true}))
+	h.must(fsm.PlaceRun{Group: "shop-web", Run: 1, Term: 1, ID: "01R", Node: "n1"})
 
 	for actor, want := range map[string]fsm.Kind{h.actor("anna"): "", h.actor("ben"): fsm.Forbidden, "admin": fsm.Forbidden} {
 		if err := h.ask(actor, fsm.OpenConsole{Instance: "01R"}); fsm.KindOf(err) != want {
@@ -76,7 +76,7 @@ func TestARunOfTheOwnCommand(t *testing.T) {
 	}
 
 	// The audit trail has no argument, not even the first.
-	h.must(fsm.PlaceRun{Group: "shop-web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "01R", Node: "n1"}})
+	h.must(fsm.PlaceRun{Group: "shop-web", Run: 1, Term: 1, ID: "01R", Node: "n1"})
 	attach, err := fsm.Seal(fsm.OpenConsole{Instance: "01R"}, anna, "")
 	must(t, err)
 

@@ -31,7 +31,7 @@ func prioritizedShop(t *testing.T) *holder {
 
 	for _, memory := range []int64{800, 500} {
 		h.must(sizedTemplate("shop-pay", 1, memory, 0), payGroup(func(*fsm.Group) {}),
-			fsm.AdvanceRollout{Group: "shop-pay", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			fsm.AdvanceRollout{Group: "shop-pay", Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded})
 	}
 	return h
 }

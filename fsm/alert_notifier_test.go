@@ -196,14 +196,14 @@ func TestFailedRunIsQueued(t *testing.T) {
 		c.must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1}},
 			fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/web"}},
 			fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web"}},
-			fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/web", "--password=hunter2"}}},
-			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "01RUN", Node: "n1"}}, report(fsm.Starting, nil))
+			fsm.StartRun{Group: "web", Command: []string{"/web", "--password=hunter2"}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "01RUN", Node: "n1"}, report(fsm.Starting, nil))
 		return c
 	}
 	stop := func(run int, cause string) fsm.Command {
 		return fsm.StopRun{Group: "web", Run: run, Term: 1, Cause: cause}
 	}
-	second := fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/web"}}}
+	second := fsm.StartRun{Group: "web", Command: []string{"/web"}}
 	const prefix = "ops failed: run 1 of group web "
 
 	for _, tc := range []struct {

@@ -45,7 +45,7 @@ func (c RecordRound) Apply(tx *Tx) (any, error) {
 	var skipped []string
 	for p := (packer{round: &c, unpacks: true}); len(c.Numbers) > 0; {
 		var group, cause string
-		e := Evaluation{Observation: Observation{At: c.At, Interval: c.Interval}, Rules: c.Rules}
+		e := Evaluation{At: c.At, Interval: c.Interval, Rules: c.Rules}
 		if p.evaluation(&group, &e, &cause); p.broken {
 			return nil, Errorf(Invalid, "command", c.Name(), "does not decode")
 		}

@@ -215,7 +215,7 @@ func withMark(marks []Mark, next Mark, grow bool, window time.Duration) []Mark {
 func (s *State) memoryOfDecisions(group string) Memory {
 	m := Memory{Group: group}
 	for _, d := range s.Decisions.Backward(group + "/") {
-		m.Evaluations, m.Last = d.ID, Evaluation{Observation: Observation{At: d.At}, From: d.From, Need: d.To, To: d.To, Clamps: d.Clamps, Winner: d.Winner}
+		m.Evaluations, m.Last = d.ID, Evaluation{At: d.At, From: d.From, Need: d.To, To: d.To, Clamps: d.Clamps, Winner: d.Winner}
 		for _, metric := range sortedKeys(d.Metrics) {
 			m.Last.Readings = append(m.Last.Readings, Reading{Metric: metric, Value: d.Metrics[metric]})
 		}

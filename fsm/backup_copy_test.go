@@ -188,7 +188,7 @@ func TestAScopedTokenGetsNoDataOfACopy(t *testing.T) {
 	c.must(token("ci", 1, "co*"), token("ops", 2), cmd)
 	c.serveCopy()
 
-	for _, cmd := range []fsm.Command{fsm.OpenConsole{Group: "copy", Program: "sh"}, fsm.StartRun{Group: "copy", RunSpec: fsm.RunSpec{Command: []string{"sh"}}}} {
+	for _, cmd := range []fsm.Command{fsm.OpenConsole{Group: "copy", Program: "sh"}, fsm.StartRun{Group: "copy", Command: []string{"sh"}}} {
 		c.wantKind(fsm.Forbidden, c.actor("ci"), cmd)
 		must(t, c.ask(c.actor("ops"), cmd))
 	}

@@ -78,7 +78,7 @@ var acmeKind = declare(kindSpec[ACMESettings]{
 		if c.ACME == nil {
 			return nil
 		}
-		return []applyStep{{Ref: Ref{Name: clusterKey}, put: describedACME(*c.ACME)}}
+		return []applyStep{{Name: clusterKey, put: describedACME(*c.ACME)}}
 	},
 	explainWrite: (*PlanItem).explainACMEWrite,
 })

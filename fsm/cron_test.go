@@ -121,7 +121,7 @@ func (c *scheduling) report(r fsm.InstanceReport) {
 func (c *scheduling) place() {
 	c.t.Helper()
 	id := c.newest().ID
-	c.must(fsm.PlaceRun{Group: "web", Run: id, Term: 1, Launch: fsm.Launch{ID: fmt.Sprint("R", id), Node: "n1"}})
+	c.must(fsm.PlaceRun{Group: "web", Run: id, Term: 1, ID: fmt.Sprint("R", id), Node: "n1"})
 }
 
 // begin makes the newest run running, and finish also ends it.
@@ -208,7 +208,7 @@ func TestCronOverlap(t *testing.T) {
 	c.expectResults("1 skipped: 10 runs have not ended", "1 skipped")
 
 	for range 20 { // the cron has taken none of their places
-		c.must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/manual"}}})
+		c.must(fsm.StartRun{Group: "web", Command: []string{"/manual"}})
 	}
 }
 
@@ -274,7 +274,7 @@ func TestCronFailuresEnd(t *testing.T) {
 func TestCronRunsPushOutNoOthers(t *testing.T) {
 	c := newScheduling(t)
 	for range 21 {
-		c.must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/manual"}}})
+		c.must(fsm.StartRun{Group: "web", Command: []string{"/manual"}})
 		c.finish(0)
 		for range 3 {
 			c.tick()
@@ -304,7 +304,7 @@ func TestCronRunsTheLastGoodVersion(t *testing.T) {
 // succeed ends the rollout of the group.
 func (c *scheduling) succeed() {
 	c.t.Helper()
-	c.must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: 1, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	c.must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: 1, State: fsm.RolloutSucceeded})
 }
 
 func TestWaitingRunFollowsChanges(t *testing.T) {

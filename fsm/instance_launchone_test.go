@@ -15,9 +15,9 @@ func goldenLaunch(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1}},
 		fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: fsm.SampleCommand}},
 		fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 2, Desired: 1}},
-		fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}},
+		fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded},
 		fsm.LaunchOneInstance{
-			Group: name, Launch: fsm.Launch{ID: "01H", Node: name, ChosenAt: fsm.AnyRevision}, Environment: map[string]string{"KEY": "hunter2"},
+			Group: name, ID: "01H", Node: name, ChosenAt: fsm.AnyRevision, Environment: map[string]string{"KEY": "hunter2"},
 		})
 }
 

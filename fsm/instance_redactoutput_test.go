@@ -25,7 +25,7 @@ func withOutput(t *testing.T) *holder {
 		report(fsm.InstanceReport{ID: "a", State: fsm.Failed, Reason: leakyReason}),
 		report(fsm.InstanceReport{ID: "b", State: fsm.Starting}, fsm.InstanceReport{ID: "b", State: fsm.Running, Health: fsm.Unhealthy, Reason: leakyReason}),
 		fsm.StopInstances{Instances: []string{"b"}},
-		fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
+		fsm.StartRun{Group: "web", Command: []string{"/bin/true"}},
 		fsm.StopRun{Group: "web", Run: 1, Cause: leakyReason},
 	)
 	h.advance("web", fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: leakyReason, Waiting: leakyReason, Stuck: leakyReason})

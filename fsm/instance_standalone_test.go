@@ -12,7 +12,7 @@ func goldenStandalone(t *testing.T, index uint64) fsm.LogEntry {
 	return entryOf(t, index,
 		fsm.RegisterNode{Node: fsm.Node{Name: "alone", Incarnation: 1}},
 		fsm.PutTemplate{Template: fsm.Template{Name: "alone", Driver: "process", Command: fsm.SampleCommand}},
-		fsm.LaunchStandalone{Template: "alone", Group: "alone-1", Launch: fsm.Launch{ID: "01ALONE", Node: "alone"}, Environment: map[string]string{"A": "b"}},
+		fsm.LaunchStandalone{Template: "alone", Group: "alone-1", ID: "01ALONE", Node: "alone", Environment: map[string]string{"A": "b"}},
 		fsm.StopInstances{Instances: []string{"01ALONE"}, DeleteStandalone: true},
 	)
 }
@@ -50,7 +50,7 @@ func TestAStandaloneGroupEndsWithItsInstance(t *testing.T) {
 		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		c.Node(fsm.Node{Name: "n1", Incarnation: 1})
 		c.Template()
-		c.Must(fsm.LaunchStandalone{Template: "web", Group: "web-1", Launch: fsm.Launch{ID: "i1", Node: "n1", ChosenAt: c.State().Revision()}})
+		c.Must(fsm.LaunchStandalone{Template: "web", Group: "web-1", ID: "i1", Node: "n1", ChosenAt: c.State().Revision()})
 		c.Must(tt.commands...)
 
 		if g, _ := c.State().Groups.Get("web-1"); g.Deleting != tt.isDeleted {

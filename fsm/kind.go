@@ -167,7 +167,7 @@ func fieldIndexes(t reflect.Type, names []string) (indexes []int) {
 // putsOf makes the steps of a kind's writes; name returns the name of the resource that one writes.
 func putsOf[C Command](list []C, name func(C) string) (steps []applyStep) {
 	for _, put := range list {
-		steps = append(steps, applyStep{Ref: Ref{Name: name(put)}, put: put})
+		steps = append(steps, applyStep{Name: name(put), put: put})
 	}
 	return steps
 }

@@ -129,7 +129,7 @@ func goldenRollouts(t *testing.T, index uint64) fsm.LogEntry {
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelDeployments},
 		fsm.PutGroup{Group: fsm.Group{Name: g, Template: "secretive", MaxSize: 1, Update: fsm.Update{MaxSurge: new(2)}}},
 		fsm.PutSecret{Secret: "password", Key: "k1", Sealed: []byte{2}}, fsm.PauseRollout{Group: g}, fsm.ResumeRollout{Group: g},
-		fsm.AdvanceRollout{Group: g, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutRunning, Step: 1}},
+		fsm.AdvanceRollout{Group: g, Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutRunning, Step: 1},
 		fsm.RestartGroup{Group: g}, fsm.RollBackGroup{Group: g})
 }
 
@@ -155,7 +155,7 @@ func goldenWatch(t *testing.T, index uint64) fsm.LogEntry {
 	step := func(to fsm.WatchState) fsm.Command {
 		return fsm.AdvanceWatch{Group: name, Term: 1, Revision: fsm.AnyRevision, State: to, Outcome: "it fails", New: fsm.Measurement{Requests: 9, Errors: 9}}
 	}
-	succeed := fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}}
+	succeed := fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded}
 	return entryOf(t, index, version("a"), g, version("b"), g, succeed, step(fsm.WatchComparing), step(fsm.WatchRolledBack))
 }
 
@@ -166,7 +166,7 @@ func goldenRuns(t *testing.T, index uint64) fsm.LogEntry {
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.RegisterNode{Node: fsm.Node{Name: "runner", Incarnation: 1}},
 		fsm.PutTemplate{Template: fsm.Template{Name: g, Driver: "process", Command: "/web", RunFirst: &spec}},
 		fsm.PutGroup{Group: fsm.Group{Name: g, Template: g}}, fsm.StartRun{Group: g, RunSpec: spec},
-		fsm.PlaceRun{Group: g, Run: 1, Term: 1, Launch: fsm.Launch{ID: "01RUN", Node: "runner"}},
+		fsm.PlaceRun{Group: g, Run: 1, Term: 1, ID: "01RUN", Node: "runner"},
 		fsm.StopRun{Group: g, Run: 1}, fsm.AnswerRun{Group: g, Run: 1, Answer: fsm.AcceptRun})
 }
 

@@ -43,7 +43,7 @@ func TestReleaseTexts(t *testing.T) {
 
 	have := textsIn(t, ".", nil)
 	for _, file := range files {
-		for _, text := range strings.Split(strings.TrimSpace(string(readFile(t, file))), "\n") {
+		for text := range strings.SplitSeq(strings.TrimSpace(string(readFile(t, file))), "\n") {
 			if !have[text] {
 				t.Errorf("%s: %s is gone; if the state can hold it, old and new nodes now compute different digests", file, text)
 			}

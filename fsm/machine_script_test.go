@@ -111,7 +111,7 @@ var sessionNames = regexp.MustCompile(`@\([^)]*\)`)
 
 func sessionKeys(names string) string {
 	var raw []byte
-	for _, name := range strings.Fields(names[2 : len(names)-1]) {
+	for name := range strings.FieldsSeq(names[2 : len(names)-1]) {
 		k := affinity.KeyOf(name)
 		raw = append(raw, k[:]...)
 	}

@@ -156,7 +156,7 @@ func (c StageRestore) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "snapshot", "", "cannot be restored while another one is").
 			WithHint("wait for the other restore; one that was interrupted ends after %s", RestorePatience)
 	case c.Number == 0:
-		old = &stagedRestore{Restore: Restore{ID: c.ID}, state: NewState()}
+		old = &stagedRestore{ID: c.ID, state: NewState()}
 	case old == nil || old.ID != c.ID || old.Pieces != c.Number:
 		return nil, errRestoreLost()
 	}

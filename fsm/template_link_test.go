@@ -106,7 +106,7 @@ func TestLinkedServiceKeepsItsAddress(t *testing.T) {
 // A link is in use until no rollback, instance or run can need it. Afterwards, its version cannot come back.
 func TestUsersOfALink(t *testing.T) {
 	deleteDB := fsm.DeleteGroup{Group: "db"}
-	run := fsm.StartRun{Group: "shop", Version: 1, RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}}
+	run := fsm.StartRun{Group: "shop", Version: 1, Command: []string{"/bin/true"}}
 	h := withInternal(t)
 	h.must(fsm.DeleteTemplate{Template: "shop"}, deployOf(linking("shop", "db")))
 	h.wantKind(fsm.Conflict, "admin", deleteDB)

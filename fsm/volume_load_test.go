@@ -278,11 +278,11 @@ func TestALoadBeforeTheStartAdmitsOnlyItsRun(t *testing.T) {
 		c := newDumpedCluster(t)
 		commit := c.commitBackup("a")
 		commit.Loads[0].BeforeStart = true
-		c.must(commit, fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"/other"}}}, fsm.StartLoadRun{Group: "db", Attempt: "a"})
+		c.must(commit, fsm.StartRun{Group: "db", Command: []string{"/other"}}, fsm.StartLoadRun{Group: "db", Attempt: "a"})
 
 		c.refuses(fsm.StartLoadRun{Group: "db", Attempt: "a"}, "does not await a restore command")
-		c.refuses(fsm.PlaceRun{Group: "db", Run: 1, Term: 1, Launch: fsm.Launch{ID: "other", Node: "n1"}}, "waits until the dump")
-		c.must(fsm.PlaceRun{Group: "db", Run: 2, Term: 1, Launch: fsm.Launch{ID: "load", Node: "n1"}}, reportStates("n1", "load", fsm.Starting, fsm.Running))
+		c.refuses(fsm.PlaceRun{Group: "db", Run: 1, Term: 1, ID: "other", Node: "n1"}, "waits until the dump")
+		c.must(fsm.PlaceRun{Group: "db", Run: 2, Term: 1, ID: "load", Node: "n1"}, reportStates("n1", "load", fsm.Starting, fsm.Running))
 		c.refuses(launchDB("early", "n1"), "waits until the dump")
 		return c
 	}

@@ -309,7 +309,7 @@ func TestARestoreKeepsGuestsOffUntilItHasFinished(t *testing.T) {
 	}
 
 	c := sharingCluster(t)
-	c.must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"sh"}}}, fsm.PlaceRun{Group: "web", Run: 1, Launch: fsm.Launch{ID: "run", Node: "n1"}, Term: 1})
+	c.must(fsm.StartRun{Group: "web", Command: []string{"sh"}}, fsm.PlaceRun{Group: "web", Run: 1, ID: "run", Node: "n1", Term: 1})
 	c.refuses(restore(c), "still has run 1")
 
 	c = sharingCluster(t)
@@ -380,7 +380,7 @@ func TestACopyMountsNoLiveVolume(t *testing.T) {
 
 func TestNoSetIsFrozenWhileACompanionWaitsForARun(t *testing.T) {
 	c := sharingCluster(t, ownCache)
-	c.must(fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"sh"}}}, fsm.PlaceRun{Group: "db", Run: 1, Launch: fsm.Launch{ID: "run", Node: "n1"}, Term: 1})
+	c.must(fsm.StartRun{Group: "db", Command: []string{"sh"}}, fsm.PlaceRun{Group: "db", Run: 1, ID: "run", Node: "n1", Term: 1})
 	c.must(fsm.MoveVolumes{Group: "db", To: "n2"})
 	c.must(fsm.FreezeVolumes{MoveAttempt: c.moveOf("db")}, fsm.FreezeVolumes{MoveAttempt: c.moveOf("web")})
 	if c.m.State().AttachedVolumes("web").IsFrozen() {

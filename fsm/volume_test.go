@@ -44,7 +44,7 @@ func reportStates(node, id string, states ...fsm.InstanceState) fsm.ReportInstan
 }
 
 func endRollout(state fsm.RolloutState) fsm.AdvanceRollout {
-	return fsm.AdvanceRollout{Group: "db", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: state}}
+	return fsm.AdvanceRollout{Group: "db", Term: 1, Revision: fsm.AnyRevision, State: state}
 }
 
 func emptyVolumeCluster(t *testing.T) volumeCluster {
@@ -173,8 +173,8 @@ func TestAGroupWithVolumesHasOneInstance(t *testing.T) {
 	c.refuses(launchDB("second", "n1"), "have not terminated")
 	c.must(reportStates("n1", "first", fsm.Stopped))
 	c.refuses(launchDB("second", "n2"), "has its volumes on node n1")
-	c.must(launchDB("second", "n1"), fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"ls"}}})
-	c.refuses(fsm.PlaceRun{Group: "db", Run: 1, Term: 1, Launch: fsm.Launch{ID: "run", Node: "n2"}}, "has its volumes on node n1")
+	c.must(launchDB("second", "n1"), fsm.StartRun{Group: "db", Command: []string{"ls"}})
+	c.refuses(fsm.PlaceRun{Group: "db", Run: 1, Term: 1, ID: "run", Node: "n2"}, "has its volumes on node n1")
 }
 
 func TestDroppingOrRemountingAVolumeNeedsTheFlag(t *testing.T) {
@@ -186,7 +186,7 @@ func TestDroppingOrRemountingAVolumeNeedsTheFlag(t *testing.T) {
 		c.must(dbTemplate("2", mounts...))
 		c.refuses(dbGroup(), why)
 		c.refuses(fsm.ApplyDescriptions{Groups: []fsm.PutGroup{dbGroup()}}, why)
-		c.refuses(fsm.StartRun{Group: "db", Version: 2, RunSpec: fsm.RunSpec{Command: []string{"ls"}}}, why)
+		c.refuses(fsm.StartRun{Group: "db", Version: 2, Command: []string{"ls"}}, why)
 
 		allowed := dbGroup()
 		allowed.ChangeVolumes = true
@@ -327,15 +327,15 @@ func TestAMissingVolumeIsNeverCreatedAgain(t *testing.T) {
 
 func TestAMoveSwitchesOnce(t *testing.T) {
 	c := newVolumeCluster(t)
-	c.must(fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"ls"}}}, fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"ls"}}},
-		fsm.PlaceRun{Group: "db", Run: 1, Term: 1, Launch: fsm.Launch{ID: "run", Node: "n1"}}, fsm.MoveVolumes{Group: "db", To: "n2"})
+	c.must(fsm.StartRun{Group: "db", Command: []string{"ls"}}, fsm.StartRun{Group: "db", Command: []string{"ls"}},
+		fsm.PlaceRun{Group: "db", Run: 1, Term: 1, ID: "run", Node: "n1"}, fsm.MoveVolumes{Group: "db", To: "n2"})
 	freeze, commit := fsm.FreezeVolumes{MoveAttempt: c.attempt()}, fsm.SwitchVolumes{MoveAttempt: c.attempt()}
 	c.refuses(fsm.MoveVolumes{Group: "db", To: "n3"}, "is moving to node n2")
 	c.refuses(commit, "is copying, not frozen")
 
 	c.must(freeze)
 	c.refuses(commit, "is waiting, not frozen")
-	c.refuses(fsm.PlaceRun{Group: "db", Run: 2, Term: 1, Launch: fsm.Launch{ID: "late", Node: "n1"}}, "is moving")
+	c.refuses(fsm.PlaceRun{Group: "db", Run: 2, Term: 1, ID: "late", Node: "n1"}, "is moving")
 
 	c.must(fsm.StopRun{Group: "db", Run: 1}, freeze)
 	c.refuses(commit, "still has instance first")
@@ -454,7 +454,7 @@ func withGoldenVolumes(t *testing.T, log []fsm.LogEntry) []fsm.LogEntry {
 
 	add(registerNode("v1", 1), registerNode("v2", 1), dbTemplate("1", dataMount), dbGroup(), launchDB("01VOLUME", "v1"))
 	add(c.found("v1", ""), fsm.StopInstances{Instances: []string{"01VOLUME"}},
-		fsm.ReportPrepared{Node: "v1", NodeIncarnation: 1, Group: "db", VolumePreparation: fsm.VolumePreparation{Release: fsm.Release{Template: "db", Version: 1, Rollout: 1}}},
+		fsm.ReportPrepared{Node: "v1", NodeIncarnation: 1, Group: "db", Release: fsm.Release{Template: "db", Version: 1, Rollout: 1}},
 		fsm.MoveVolumes{Group: "db", To: "v2"}, fsm.CancelVolumeMove{Group: "db"}, fsm.MoveVolumes{Group: "db", To: "v2"})
 	add(fsm.ThawVolumes{MoveAttempt: c.attempt(), Reason: "interrupted"})
 	add(fsm.FreezeVolumes{MoveAttempt: c.attempt()}, fsm.SwitchVolumes{MoveAttempt: c.attempt()})

@@ -228,7 +228,7 @@ func TestPlanKnowsWhatWasTakenBack(t *testing.T) {
 			case "restart":
 				a.cluster.Must(fsm.RestartGroup{Group: "shop"})
 			default:
-				a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutState(step)}})
+				a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: fsm.RolloutState(step)})
 			}
 		}
 		if got := a.do("POST", "/v1/plan", files(version("bad")...)).Body.String(); strings.Contains(got, "was rolled back") != retries {

@@ -27,7 +27,7 @@ func TestDecisionsContinueIntoTheHistory(t *testing.T) {
 		for k := range 30 { // IDs 3 to 32: a change, and a run of two
 			g, _ := a.cluster.State().Groups.Get("web")
 			round := fsm.RecordRound{Term: fsmtest.Term, Revision: a.cluster.State().Revision()}
-			round.Add("web", &fsm.Evaluation{Observation: fsm.Observation{At: time.Now()}, From: g.Desired, To: 1 + k/3%2}, "")
+			round.Add("web", &fsm.Evaluation{At: time.Now(), From: g.Desired, To: 1 + k/3%2}, "")
 			a.cluster.Must(round)
 			<-time.After(time.Second)
 		}

@@ -39,7 +39,7 @@ func (a *api) shopRuns() *fsm.Template {
 
 func (a *api) advanceShop(states ...fsm.RolloutState) {
 	for _, state := range states {
-		a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: state}})
+		a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: state})
 	}
 }
 

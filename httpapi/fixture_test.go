@@ -134,7 +134,7 @@ func (f *fixture) populate() (machine string) {
 	httpapitest.Orders(c)
 	c.VolumeGroup("db")
 	c.RunOnVolumes("db", "db-1", "n2")
-	c.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}})
+	c.Must(fsm.StartRun{Group: "web", Command: []string{"/bin/true"}})
 
 	const bytesBody = "Content-Type: application/octet-stream"
 	f.succeed(http.MethodPut, "/v1/secrets/example-password", "first", bytesBody)
@@ -250,5 +250,5 @@ func (f *fixture) blockCron() {
 func (f *fixture) failFirstRun() {
 	const group = "migrating"
 	f.succeed(http.MethodPost, "/v1/groups/"+group+"/deploy", `{"template":{"command":"/app","runFirst":{"command":["/app","migrate"]}}}`)
-	f.cluster.Must(fsm.PlaceRun{Group: group, Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "01RUN", Node: "n1"}}, fsm.StopRun{Group: group, Run: 1})
+	f.cluster.Must(fsm.PlaceRun{Group: group, Run: 1, Term: fsmtest.Term, ID: "01RUN", Node: "n1"}, fsm.StopRun{Group: group, Run: 1})
 }

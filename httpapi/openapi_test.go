@@ -143,7 +143,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
-	a.cluster.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}})
+	a.cluster.Must(fsm.StartRun{Group: "web", Command: []string{"/bin/true"}})
 	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
 		fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "nightly", At: "0 3 * * *", Command: []string{"/bin/true"}}},
 		fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "nightly", At: "0 3 * * *", Dir: "backups", Paused: true}},

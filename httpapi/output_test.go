@@ -36,14 +36,14 @@ func TestNoRouteQuotesOldOutput(t *testing.T) {
 		fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}}},
 		fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/bin/true"}},
 		fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 1, Desired: 1}},
-		fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
+		fsm.StartRun{Group: "web", Command: []string{"/bin/true"}},
 		fsm.StopRun{Group: "web", Run: 1, Cause: reason},
 	)
 	s := a.cluster.State()
 	a.cluster.Must(
 		fsm.LaunchInstances{Group: "web", Term: s.Term(), Release: s.LastRollout("web").To, Launches: []fsm.Launch{{ID: "i1", Node: "n1"}}},
 		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Failed, Reason: reason}}},
-		fsm.AdvanceRollout{Group: "web", Term: s.Term(), Revision: s.LastRollout("web").Revision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutFailed, Outcome: reason}},
+		fsm.AdvanceRollout{Group: "web", Term: s.Term(), Revision: s.LastRollout("web").Revision, State: fsm.RolloutFailed, Outcome: reason},
 	)
 
 	names := strings.NewReplacer("{group}", "web", "{service}", "web", "{instance}", "i1", "{node}", "n1", "{rollout}", "1", "{run}", "1")

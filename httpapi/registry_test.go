@@ -25,7 +25,7 @@ func (r *privateRegistry) ResolvePrivateImage(ctx context.Context, image string,
 }
 
 func withRegistrySecrets(t *testing.T) (*api, *privateRegistry) {
-	r := &privateRegistry{registry: registry{digest: "a"}}
+	r := &privateRegistry{digest: "a"}
 	a := withKey(newAPI(t, func(c *httpapi.Config) { c.Images, c.TokenFile = r, tokenFile(t, goodTokens) }))
 	a.cluster.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize)})
 

@@ -45,8 +45,8 @@ func TestARunTakesTheRightToTheTemplate(t *testing.T) {
 	a := newClosed(t)
 	shop := a.makeToken(`{"name":"shop","role":"deployer","groups":["shop"]}`)
 	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web"}},
-		fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
-		fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "R", Node: "n1"}})
+		fsm.StartRun{Group: "web", Command: []string{"/bin/true"}},
+		fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "R", Node: "n1"})
 	problem(t, a.do("POST", "/v1/groups/shop/runs", runBody, shop), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("GET", "/v1/instances/R/logs", "", shop), http.StatusForbidden, fsm.Forbidden)
 }

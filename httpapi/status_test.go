@@ -178,7 +178,7 @@ func TestStatusProblems(t *testing.T) {
 			changed.Labels = map[string]string{"release": "2"}
 			s.cluster.Must(fsm.PutTemplate{Template: changed}, fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "web", MaxSize: 9, Desired: 2}})
 			s.after(time.Minute)
-			s.cluster.Must(fsm.AdvanceRollout{Group: "api", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: "no room"}})
+			s.cluster.Must(fsm.AdvanceRollout{Group: "api", Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutStalled, Outcome: "no room"})
 		}, client.ProblemGroup, "rollout 2 of group api (web v1 → v2) stalled: no room", time.Minute},
 		"shards that nobody serves": {func(s *statusCase) {
 			s.cluster.Must(fsm.RaiseLevel{To: fsm.LevelShards}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})

@@ -60,7 +60,7 @@ func TestAMissingMetricNamesWhatArrives(t *testing.T) {
 
 			for _, phase := range []string{k.before, k.after} {
 				for range 15 {
-					for _, series := range strings.Fields(phase) {
+					for series := range strings.FieldsSeq(phase) {
 						parts := strings.Split(series, "/")
 						if err := store.Push(parts[0], parts[1], parts[2], 3, time.Now()); err != nil {
 							t.Fatal(err)

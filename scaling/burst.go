@@ -80,7 +80,7 @@ func (r *run) evaluateBursts(ctx context.Context, demand map[string]fsm.Burst) {
 		e := policy.Decide(&b, &o)
 		if e.To > e.From {
 			r.cfg.Metrics.evaluations.Inc()
-			list = append(list, &evaluated{group: name, Record: fsm.Record{Basis: b, Evaluation: e}})
+			list = append(list, &evaluated{group: name, Basis: b, Evaluation: e})
 		}
 	}
 

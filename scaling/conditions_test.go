@@ -80,8 +80,8 @@ func TestPlannedInstanceIsPlacedElsewhere(t *testing.T) {
 
 func TestPlannedRunIsPlacedElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newFleet(t, group("web", 0, 0, 1), fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
-			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r1", Node: "n1"}}, condition("n1", fsm.ConditionDiskFull, ""))
+		c := newFleet(t, group("web", 0, 0, 1), fsm.StartRun{Group: "web", Command: []string{"/bin/true"}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, ID: "r1", Node: "n1"}, condition("n1", fsm.ConditionDiskFull, ""))
 		withDeafNode(t, c)()
 
 		elapse(5 * time.Second) // with a condition, it does not wait for the timeout

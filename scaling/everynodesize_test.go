@@ -26,7 +26,7 @@ func nodeWithRole(name, role string) fsm.RegisterNode {
 func TestEveryNodeSize(t *testing.T) {
 	c, g := everyNodeCluster()
 	first := c.State().LastRollout("logs")
-	c.Must(fsm.AdvanceRollout{Group: "logs", Revision: first.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	c.Must(fsm.AdvanceRollout{Group: "logs", Revision: first.Revision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 	withoutDriver := nodeWithRole("n4", "worker")
 	withoutDriver.Node.Drivers = nil
 

@@ -32,7 +32,7 @@ func (r *Reconciler) gatherEvidence(ctx context.Context, events chan<- struct{})
 		s, all := r.cluster.State(), map[string]*Evidence{}
 		for name := range s.Groups.All() {
 			if split := s.TrafficSplit(name); split.IsJudged() {
-				all[name] = &Evidence{Tally: canary.Tally{Split: split}}
+				all[name] = &Evidence{Split: split}
 			}
 		}
 		if len(all) == 0 {

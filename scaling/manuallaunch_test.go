@@ -28,7 +28,7 @@ func TestPlacementsRaceWithALaunchByHand(t *testing.T) {
 			}
 
 			for node := range s.State().Nodes.All() {
-				byHand := fsm.LaunchOneInstance{Group: "other", Launch: fsm.Launch{ID: "by-hand", Node: node, ChosenAt: s.State().Revision()}}
+				byHand := fsm.LaunchOneInstance{Group: "other", ID: "by-hand", Node: node, ChosenAt: s.State().Revision()}
 				if node == chosen {
 					there = byHand
 				} else {

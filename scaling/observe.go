@@ -69,7 +69,7 @@ func (r *run) gather(ctx context.Context) observer {
 	}
 	r.seen, r.formulas = in.seen, in.formulas
 	r.inFlight.Store(new(in.inFlight))
-	return (&reader{census: census{inputs: in}, builtin: fsm.BuiltinMetrics()}).observe
+	return (&reader{inputs: in, builtin: fsm.BuiltinMetrics()}).observe
 }
 
 // resultOf makes a reading of what a query or a formula gave.

@@ -30,7 +30,7 @@ func (s *scene) setUp(list ...fsm.Command) *scene {
 	s.must(s.t, list...)
 	for _, r := range s.State().Rollouts.All() {
 		if !r.State.Terminal() {
-			s.must(s.t, fsm.AdvanceRollout{Group: r.Group, Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			s.must(s.t, fsm.AdvanceRollout{Group: r.Group, Revision: r.Revision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 		}
 	}
 	return s

@@ -245,7 +245,7 @@ func TestScaleInTakesTheFailedVersion(t *testing.T) {
 	w := newWorld(t, 4, fsm.Update{AutoRollback: new(false)})
 	w.deploy(good)
 	w.run(15 * time.Second)
-	w.must(t, fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutFailed}})
+	w.must(t, fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: fsm.RolloutFailed})
 	w.dip()
 	w.serving(map[int]int{2: 4})
 }

@@ -48,7 +48,7 @@ func (r *run) evaluate(s *fsm.State, group string, observe observer) *evaluated 
 	if !ok || g.Deleting {
 		return nil
 	}
-	out := &evaluated{group: group, Record: fsm.Record{Basis: s.BasisOf(g)}}
+	out := &evaluated{group: group, Basis: s.BasisOf(g)}
 	b, e := &out.Basis, &out.Evaluation
 	if len(b.Policies) == 0 && !isReturning(g, &b.Memory) {
 		return nil

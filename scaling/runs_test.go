@@ -82,7 +82,7 @@ func (m *runModel) report(r *fsm.Run, report fsm.InstanceReport) {
 func (m *runModel) actOn(r *fsm.Run, step string) {
 	switch truth := &m.truth[r.Release.Version]; {
 	case step == "place": // a leader with an old plan
-		m.apply(fsm.PlaceRun{Group: "web", Run: r.ID, Term: 1, Launch: fsm.Launch{ID: fmt.Sprint(m.s.Index()), Node: "n"}})
+		m.apply(fsm.PlaceRun{Group: "web", Run: r.ID, Term: 1, ID: fmt.Sprint(m.s.Index()), Node: "n"})
 	case step == "claim" && r.State != fsm.RunStarting:
 		m.report(r, fsm.InstanceReport{State: fsm.Starting})
 		if now, _ := m.s.LookupRun("web", r.ID); now.State == fsm.RunStarting {
@@ -213,7 +213,7 @@ func TestRunFirstIsRememberedAsLongAsItsVersion(t *testing.T) {
 	outliveHistory := func() {
 		for range 25 {
 			must(fsm.RestartGroup{Group: "web"})
-			must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/ls"}}})
+			must(fsm.StartRun{Group: "web", Command: []string{"/ls"}})
 			must(fsm.StopRun{Group: "web", Run: m.s.LivingRuns("web")[0].ID})
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling"
 )
 
-var startRun = fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}}
+var startRun = fsm.StartRun{Group: "web", Command: []string{"/bin/true"}}
 
 func TestVolumeRolloutStopsOnlyOncePrepared(t *testing.T) {
 	w := newVolumeWorld(t)

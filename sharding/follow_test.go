@@ -19,7 +19,7 @@ type following struct {
 }
 
 func newFollowing(nodes int, data fsm.Keyspace) *following {
-	f := &following{stores: stores{Cluster: fsmtest.New()}, now: time.Now()}
+	f := &following{Cluster: fsmtest.New(), now: time.Now()}
 	f.Clock = func() time.Time { return f.now }
 	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))

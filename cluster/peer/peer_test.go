@@ -124,8 +124,7 @@ func TestCall(t *testing.T) {
 		port.Open()
 	}
 	kind := func(err error) fsm.Kind {
-		var e *fsm.Error
-		if errors.As(err, &e) {
+		if e, ok := errors.AsType[*fsm.Error](err); ok {
 			return e.Kind
 		}
 		return ""

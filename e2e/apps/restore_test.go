@@ -98,7 +98,7 @@ func (r *restores) deployOnOneNode() {
 	sections := map[string]string{}
 	for _, recipe := range backupRecipes {
 		sections[recipe.group] = r.sectionOf(backupRecipesPage, recipe.heading)
-		r.stores = append(r.stores, &backedUpStore{store: store{backupRecipe: recipe, shop: r.shop, password: recipePassword}})
+		r.stores = append(r.stores, &backedUpStore{backupRecipe: recipe, shop: r.shop, password: recipePassword})
 	}
 
 	r.sh("paceline node drain n2; paceline node drain n3")

@@ -244,7 +244,7 @@ func TestList(t *testing.T) {
 		all.start(t, name, filepath.Join(t.TempDir(), name))
 		all[name].apply(100)
 	}
-	all["n2"].Note(fsm.AuditRecord{Client: fsm.Client{Address: "10.0.0.9", Route: "put-group"}, Refused: fsm.Unauthorized})
+	all["n2"].Note(fsm.AuditRecord{Address: "10.0.0.9", Route: "put-group", Refused: fsm.Unauthorized})
 	all["n2"].Tick(t.Context())
 	list := func(q client.AuditQuery) []fsm.AuditRecord {
 		t.Helper()

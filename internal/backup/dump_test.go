@@ -129,7 +129,7 @@ func TestRunningInstanceIsDumped(t *testing.T) {
 			c.StopVolumeUsers("db")
 			c.Must(next, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MaxSize: 1, Desired: 1}})
 			if deployedAtSize == 0 {
-				c.Must(fsm.AdvanceRollout{Group: "db", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+				c.Must(fsm.AdvanceRollout{Group: "db", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded})
 			}
 
 			c.Must(fsm.LaunchInstances{Group: "db", Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "db-2", Node: "n1"}}})

@@ -101,7 +101,7 @@ func TestLostArtifactOfAnOldVersionIsOnlyLeftOut(t *testing.T) {
 
 	finishRollout := func() {
 		if r := c.State().ActiveRollout("web"); r != nil {
-			c.Must(fsm.AdvanceRollout{Group: "web", Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			c.Must(fsm.AdvanceRollout{Group: "web", Revision: r.Revision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 		}
 	}
 	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", Version: 1, MinSize: 1, MaxSize: 1, Desired: 1}})

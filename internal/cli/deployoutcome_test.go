@@ -14,7 +14,7 @@ import (
 )
 
 func TestDeploySaysWhatItHasLeft(t *testing.T) {
-	succeed := fsm.AdvanceRollout{Group: "chat", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}}
+	succeed := fsm.AdvanceRollout{Group: "chat", Term: fsmtest.Term, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded}
 	rooms := fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Owners: "chat", Shards: 4}}
 
 	for name, tc := range map[string]struct {

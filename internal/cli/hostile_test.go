@@ -29,7 +29,7 @@ func hostile(ts *testscript.TestScript, _ bool, _ []string) {
 
 	bad := ts.Getenv("BAD")
 	trail := ts.Value(auditKey{}).(*httpapitest.Audit)
-	trail.Note(fsm.AuditRecord{Actor: bad, Client: fsm.Client{Route: bad, Name: bad, Request: bad}, Program: bad})
+	trail.Note(fsm.AuditRecord{Actor: bad, Route: bad, Name: bad, Request: bad, Program: bad})
 }
 
 var untamed = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x7f-\x{9f}\x{202e}]|\nforged`)

@@ -128,7 +128,7 @@ func given(ts *testscript.TestScript, _ bool, args []string) {
 		c.Must(fsm.RecordCronBlocked{Term: fsmtest.Term, Group: group, Cron: cron.Name, Revision: cron.Revision, Since: c.Now().Add(-time.Hour)})
 	case "failed-run": // GROUP INSTANCE
 		run := c.State().LivingRuns(group)[0].ID
-		c.Must(fsm.PlaceRun{Group: group, Run: run, Term: fsmtest.Term, Launch: fsm.Launch{ID: args[2], Node: "n1"}}, fsm.StopRun{Group: group, Run: run})
+		c.Must(fsm.PlaceRun{Group: group, Run: run, Term: fsmtest.Term, ID: args[2], Node: "n1"}, fsm.StopRun{Group: group, Run: run})
 	case "awaited-dump": // GROUP
 		c.Must(fsm.CommitBackup{Backup: "b2", Loads: []fsm.PlannedLoad{{Group: group, Replaces: c.State().AttachedVolumes(group).DataID()}}})
 	default:

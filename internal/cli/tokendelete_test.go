@@ -33,7 +33,7 @@ func TestDeletingATokenNamesWhatItLeaves(t *testing.T) {
 			cron := func(name string) fsm.Command {
 				return fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: name, At: "0 3 * * *", Command: []string{"/bin/true"}}}
 			}
-			run := fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}}
+			run := fsm.StartRun{Group: "web", Command: []string{"/bin/true"}}
 
 			write(fsm.Token{Name: "ci", Groups: k.groups}, cron("nightly"), run, run, fsm.StopRun{Group: "web", Run: 1})
 			write(fsm.Token{Name: "other", Groups: []string{"web"}}, cron("others"), run)

@@ -84,7 +84,7 @@ func (t *translation) add(kind, name string, at Place, f fields, empty validator
 		err = fsm.CheckDriver(template)
 	}
 	if err == nil {
-		t.result.Resources = append(t.result.Resources, Resource{Ref: fsm.Ref{Kind: kind, Name: name}, Source: at, Fields: f})
+		t.result.Resources = append(t.result.Resources, Resource{Kind: kind, Name: name, Source: at, Fields: f})
 		return
 	}
 

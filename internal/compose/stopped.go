@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -65,8 +66,7 @@ func sizeBeforeStop(g *fsm.Group) (size fsm.Group, err error) {
 // migration would run without its database.
 func (t *translation) holdStopped() {
 	isNeeded := map[string]bool{}
-	for k := len(t.services) - 1; k >= 0; k-- {
-		s := t.services[k]
+	for _, s := range slices.Backward(t.services) {
 		existing := t.facts.Groups[s.group.Name]
 
 		switch {

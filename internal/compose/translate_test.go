@@ -149,7 +149,7 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 
 func TestASecondApplyUndoesNothing(t *testing.T) {
 	changed := func(kind, name, field string) fsm.PlanItem {
-		return fsm.PlanItem{Ref: fsm.Ref{Kind: kind, Name: name}, Result: fsm.PlanChanged, Changes: []fsm.Difference{{Field: field}}}
+		return fsm.PlanItem{Kind: kind, Name: name, Result: fsm.PlanChanged, Changes: []fsm.Difference{{Field: field}}}
 	}
 
 	for name, c := range map[string]struct {
@@ -161,7 +161,7 @@ func TestASecondApplyUndoesNothing(t *testing.T) {
 		"another's rollback":   {changed(fsm.KindGroup, "db", "version"), false},
 		"a change of its size": {changed(fsm.KindGroup, "wiki", "maxSize"), false},
 		"a deploy":             {changed(fsm.KindTemplate, "wiki", "version"), false},
-		"a deletion":           {fsm.PlanItem{Ref: fsm.Ref{Kind: fsm.KindGroup, Name: "wiki"}, Result: fsm.PlanCreated}, false},
+		"a deletion":           {fsm.PlanItem{Kind: fsm.KindGroup, Name: "wiki", Result: fsm.PlanCreated}, false},
 	} {
 		if got := compose.IsAsApplied([]fsm.PlanItem{c.item}, []string{"wiki"}); got != c.want {
 			t.Errorf("after %s: got %t", name, got)

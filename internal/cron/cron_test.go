@@ -63,7 +63,7 @@ func (w *world) lead(d time.Duration) {
 	for async.Sleep(ctx, time.Second) {
 		for _, r := range w.State().LivingRuns("web") {
 			id := fmt.Sprint("R", r.ID)
-			w.Must(fsm.PlaceRun{Group: "web", Run: r.ID, Term: fsmtest.Term, Launch: fsm.Launch{ID: id, Node: "n1"}},
+			w.Must(fsm.PlaceRun{Group: "web", Run: r.ID, Term: fsmtest.Term, ID: id, Node: "n1"},
 				fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{
 					{ID: id, State: fsm.Starting}, {ID: id, State: fsm.Stopped, ExitCode: new(0)},
 				}})

@@ -20,7 +20,7 @@ func (c *cluster) fireCron(missed int) {
 }
 
 func (c *cluster) beginRun(run int, id string) {
-	c.Must(fsm.PlaceRun{Group: "batch", Run: run, Term: fsmtest.Term, Launch: fsm.Launch{ID: id, Node: "n1"}},
+	c.Must(fsm.PlaceRun{Group: "batch", Run: run, Term: fsmtest.Term, ID: id, Node: "n1"},
 		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: id, State: fsm.Starting}}})
 }
 

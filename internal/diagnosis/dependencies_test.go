@@ -309,7 +309,7 @@ func TestACrashLoopNamesAChangedSecret(t *testing.T) {
 	password := fsm.PutSecret{Secret: "password", Key: sealed.Key, Sealed: sealed.Data}
 	api := fsm.Template{Name: "api", Driver: "process", Command: fsm.SampleCommand, Secrets: map[string]fsm.SecretUse{"PASSWORD": {Secret: "password"}}}
 	advance := func(state fsm.RolloutState) {
-		c.Must(fsm.AdvanceRollout{Group: "api", Term: fsmtest.Term, Revision: c.State().LastRollout("api").Revision, RolloutProgress: fsm.RolloutProgress{State: state}})
+		c.Must(fsm.AdvanceRollout{Group: "api", Term: fsmtest.Term, Revision: c.State().LastRollout("api").Revision, State: state})
 	}
 	c.Must(fsm.CloseCluster{Key: make([]byte, 32), DataKey: sealed.Key}, password)
 	c.Must(fsm.PutTemplate{Template: api}, fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 9, Desired: 1}})

@@ -168,7 +168,7 @@ func TestANewGroupMayWaitForItsTurn(t *testing.T) {
 		after := []fsm.Dependency{{Group: "migrate", Until: fsm.UntilCompleted}}
 		c.Must(fsm.PutGroup{Group: fsm.Group{Name: "worker", Template: "web", MaxSize: 1, Desired: 1, StartAfter: after}})
 		if state != "" {
-			c.Must(fsm.AdvanceRollout{Group: "migrate", Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: state}})
+			c.Must(fsm.AdvanceRollout{Group: "migrate", Revision: fsm.AnyRevision, Term: fsmtest.Term, State: state})
 		}
 
 		c.expectQuiet(patience - diagnosis.Step)

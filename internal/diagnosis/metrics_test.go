@@ -15,7 +15,7 @@ func (c *cluster) lackData(p fsm.Policy, problem string) {
 	c.Must(fsm.PutPolicy{Policy: p})
 
 	g, _ := c.State().Groups.Get(p.Group)
-	e := fsm.Evaluation{Observation: fsm.Observation{At: c.in.Now}, From: g.Desired, Need: g.Desired, To: g.Desired, Rules: 2}
+	e := fsm.Evaluation{At: c.in.Now, From: g.Desired, Need: g.Desired, To: g.Desired, Rules: 2}
 	e.Findings = []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictNoData, Since: c.in.Now.Unix()}}
 	if problem != "" {
 		e.Readings = []fsm.Reading{{Metric: p.Metric, Problem: problem}}

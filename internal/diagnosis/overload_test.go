@@ -11,7 +11,7 @@ import (
 func TestTrialUndone(t *testing.T) {
 	c := newCluster(t)
 	evaluate := func(state fsm.OverloadState, failures int) {
-		e := fsm.Evaluation{Observation: fsm.Observation{At: c.in.Now}, From: 3, Need: 3, To: 3, Rules: fsm.CurrentRules}
+		e := fsm.Evaluation{At: c.in.Now, From: 3, Need: 3, To: 3, Rules: fsm.CurrentRules}
 		e.Overload = fsm.Overload{State: state, Since: c.in.Now.Unix() - 60, LastAt: c.in.Now.Unix(), Failures: failures}
 		round := fsm.RecordRound{Term: fsmtest.Term, Revision: c.State().Revision()}
 		round.Add("web", &e, "")

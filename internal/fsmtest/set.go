@@ -22,7 +22,7 @@ func (c *Cluster) RunMemberOnVolumes(t fsm.Template, node string, traffic fsm.Ch
 	c.Must(fsm.PutTemplate{Template: t}, fsm.PutGroup{Group: MemberGroup(t.Name)})
 	c.RunOnVolumes(t.Name, t.Name+"-1", node)
 	c.ReportChecks(t.Name+"-1", traffic, fsm.CheckPassing)
-	c.Must(fsm.AdvanceRollout{Group: t.Name, Revision: fsm.AnyRevision, Term: Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	c.Must(fsm.AdvanceRollout{Group: t.Name, Revision: fsm.AnyRevision, Term: Term, State: fsm.RolloutSucceeded})
 }
 
 // ReportChecks reports, as its node, the results of an instance's traffic check and catch-up check.

@@ -36,8 +36,7 @@ func TestAddressOfAnAddedServer(t *testing.T) {
 			continue
 		}
 		text := err.Error()
-		var e *fsm.Error
-		if errors.As(err, &e) {
+		if e, ok := errors.AsType[*fsm.Error](err); ok {
 			text += " " + e.Hint
 		}
 		if !strings.Contains(text, want) || !strings.Contains(text, "more-addr") {

@@ -89,7 +89,7 @@ func TestSuccessorKeepsTheGraceAndHoldsRunsUntilItIsComplete(t *testing.T) {
 		t.Errorf("the API was at %s and is at %s; the grace was %t and is %t", old.API(), next.API(), hasGrace(old), hasGrace(next))
 	}
 
-	propose(t, []*node.Node{next}, fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}})
+	propose(t, []*node.Node{next}, fsm.StartRun{Group: "web", Command: []string{"/migrate"}})
 	runIs := func(state fsm.RunState) func() bool {
 		return func() bool {
 			r, err := next.Cluster().State().LookupRun("web", 1)

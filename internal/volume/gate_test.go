@@ -103,8 +103,8 @@ func TestAnUnreachableEngineConfirmsNothing(t *testing.T) {
 func TestRunsShareTheVolumeWithTheInstance(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")
-		w.Must(fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"/dump"}}})
-		w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+		w.Must(fsm.StartRun{Group: "db", Command: []string{"/dump"}})
+		w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, ID: "r1", Node: "n1"})
 		w.pass(0)
 		if len(w.driver.spec("r1").Mounts.Volumes) != 1 {
 			t.Fatalf("the run has no volume: %+v", w.State().RunByInstance("r1"))
@@ -124,7 +124,7 @@ func (w *world) startJob(id string) {
 	job := template("2")
 	job.Template.RunFirst = &fsm.RunSpec{OwnCommand: true}
 	w.Must(job, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2}})
-	w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: id, Node: "n1"}})
+	w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, ID: id, Node: "n1"})
 	w.sweep()
 }
 

@@ -60,7 +60,7 @@ func Backtest(ctx context.Context, subject Subject, req client.BacktestRequest) 
 
 func (s *study) contenders(req client.BacktestRequest) (all []contender, err error) {
 	if !slices.ContainsFunc(s.stretches, func(t stretch) bool { return t.sizes == nil }) {
-		all = append(all, contender{BacktestRun: client.BacktestRun{Name: "recorded sizes", Kind: client.RunRecorded}, maxSize: maxSize})
+		all = append(all, contender{Name: "recorded sizes", Kind: client.RunRecorded, maxSize: maxSize})
 	} else if slices.ContainsFunc(s.Series.Desired, isKnown) {
 		s.note(`the "recorded sizes" row is omitted: sizes were recorded for only part of the period`)
 	}
@@ -95,7 +95,7 @@ func (s *study) contenders(req client.BacktestRequest) (all []contender, err err
 // own returns the group's policies after some changes, without those that cannot be simulated.
 func (s *study) own(with []string) (contender, error) {
 	b, err := s.changed(with)
-	c := contender{BacktestRun: client.BacktestRun{Name: "current settings", Kind: client.RunCurrent}, minSize: b.MinSize, maxSize: max(b.MaxSize, 1)}
+	c := contender{Name: "current settings", Kind: client.RunCurrent, minSize: b.MinSize, maxSize: max(b.MaxSize, 1)}
 	if err != nil {
 		return c, err
 	}

@@ -101,8 +101,7 @@ func FuzzChunked(f *testing.F) {
 			t.Fatalf("as a reader: %q, %v\ncopied: %q, %v", got, err2, body, err)
 		}
 		if err != nil {
-			var re *http1.ReadError
-			if !errors.As(err, &re) {
+			if _, ok := errors.AsType[*http1.ReadError](err); !ok {
 				t.Fatalf("not an error of reading: %v", err)
 			}
 			return

@@ -165,8 +165,7 @@ func TestRefusedAtOnce(t *testing.T) {
 	for _, in := range []string{"GET / HTTP/1.1\n", "GET / HTTP/2.0\r\n", "GET / HTTP/1.1\r\nA : b\r\n", "GET / HTTP/1.1\r\nContent-Length: x\r\n"} {
 		src := io.MultiReader(strings.NewReader(in), iotest.ErrReader(errors.New("read on")))
 		err := http1.NewReader(src, http1.Limits{}).ReadRequest(new(http1.Request))
-		var e *http1.Error
-		if !errors.As(err, &e) {
+		if _, ok := errors.AsType[*http1.Error](err); !ok {
 			t.Errorf("%q: %v", in, err)
 		}
 	}

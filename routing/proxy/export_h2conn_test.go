@@ -16,7 +16,7 @@ type H2Conn struct{ *h2conn }
 // NewH2Conn wraps a client's connection.
 func NewH2Conn(nc net.Conn) H2Conn {
 	clock := timed.NewClock()
-	c := &conn{Socket: timed.Socket{Conn: nc, Clock: clock}, nc: nc}
+	c := &conn{Conn: nc, Clock: clock, nc: nc}
 	c.p = &Proxy{env: &env{clock: clock, timing: standardTiming()}}
 	c.p.budget = budget.New(budget.Cost{Files: 10, Bytes: 1 << 20}, clock.Now)
 	c.p.budget.Open(&c.claim, c, budget.Owner{})

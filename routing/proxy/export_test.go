@@ -109,7 +109,7 @@ func (p *Proxy) Probes(result string) uint64 {
 // ReadInterrupted interrupts a body and reads it then, as an upload does that
 // was about to read.
 func ReadInterrupted(nc net.Conn) error {
-	c := &conn{Socket: timed.Socket{Conn: nc, Clock: timed.NewClock()}, phase: phaseBody}
+	c := &conn{Conn: nc, Clock: timed.NewClock(), phase: phaseBody}
 	c.p = &Proxy{env: &env{clock: c.Clock}}
 	c.interruptBody()
 	_, err := c.Read(make([]byte, 1))

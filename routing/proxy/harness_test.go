@@ -115,7 +115,7 @@ func newFleet(t testing.TB, s fsm.Service, opts ...option) *fleet {
 func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 	t.Helper()
 	f := &fleet{cluster: c, metrics: prometheus.NewRegistry()}
-	s := setup{Config: proxy.Config{Cluster: f.cluster, Addr: "127.0.0.1:0", Registerer: f.metrics, Zone: "a"}}
+	s := setup{Cluster: f.cluster, Addr: "127.0.0.1:0", Registerer: f.metrics, Zone: "a"}
 	for _, o := range opts {
 		o(&s)
 	}

@@ -54,7 +54,7 @@ func (l *fakeListener) Take(_ context.Context, f durablekeys.Frame, _ durablekey
 func (l *fakeListener) End(_ context.Context, why durablekeys.Reason) { l.ended <- why }
 
 func (l *fakeListener) send(data string, isBinary bool) {
-	l.to.Send(&durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: []byte(data), IsBinary: isBinary}})
+	l.to.Send(&durablekeys.SharedFrame{Data: []byte(data), IsBinary: isBinary})
 }
 
 func newListenFleet(t *testing.T, s fsm.Service) *listenFleet {

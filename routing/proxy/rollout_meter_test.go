@@ -102,7 +102,7 @@ func TestMeterLastsAsLongAsItsComparison(t *testing.T) {
 	}
 
 	r := f.State().ActiveRollout("web") // only the rollout's row changes
-	f.Must(fsm.AdvanceRollout{Group: "web", Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutFailed}})
+	f.Must(fsm.AdvanceRollout{Group: "web", Revision: r.Revision, Term: fsmtest.Term, State: fsm.RolloutFailed})
 	eventually(t, "nothing is measured", func() bool { return len(f.p.Readings()) == 0 })
 }
 

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -73,9 +74,7 @@ func TestGRPCOwnerRefusesACall(t *testing.T) {
 					_, _ = io.Copy(w, r.Body)
 					return
 				}
-				for name, values := range c.fields {
-					w.Header()[name] = values
-				}
+				maps.Copy(w.Header(), c.fields)
 				_, _ = io.WriteString(w, c.sent)
 			}, withTiming(func(p *proxy.Proxy) { p.LateRefusal(time.Hour) }))
 

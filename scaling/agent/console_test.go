@@ -65,8 +65,8 @@ func TestAnInteractiveRunThatWasStoppedHasNoExitStatus(t *testing.T) {
 				w.start()
 
 				before := w.State()
-				w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/import"}}, Interactive: true},
-					fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+				w.Must(fsm.StartRun{Group: "web", Command: []string{"/import"}, Interactive: true},
+					fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "r1", Node: "n1"})
 				session, err := w.agent.Attach(w.t.Context(), "r1", driver.Console{})
 				if err != nil {
 					w.t.Fatal(err)

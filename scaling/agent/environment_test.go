@@ -15,9 +15,9 @@ import (
 
 func (w *world) launchWith(id string, environment map[string]string) {
 	if w.State().ActiveRollout("web") != nil {
-		w.Must(fsm.AdvanceRollout{Group: "web", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+		w.Must(fsm.AdvanceRollout{Group: "web", Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutSucceeded})
 	}
-	w.Must(fsm.LaunchOneInstance{Group: "web", Launch: fsm.Launch{ID: id, Node: node}, Environment: environment})
+	w.Must(fsm.LaunchOneInstance{Group: "web", ID: id, Node: node, Environment: environment})
 	w.pass(time.Second)
 }
 

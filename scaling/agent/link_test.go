@@ -71,8 +71,8 @@ func withLinks(t *testing.T, ports *internalPorts, test func(*world)) {
 // launchLinked places the instance i1 and the run r1.
 func (w *world) launchLinked() {
 	w.Must(fsm.LaunchInstances{Group: "shop", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
-	w.Must(fsm.StartRun{Group: "shop", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}})
-	w.Must(fsm.PlaceRun{Group: "shop", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: node}})
+	w.Must(fsm.StartRun{Group: "shop", Command: []string{"/migrate"}})
+	w.Must(fsm.PlaceRun{Group: "shop", Run: 1, Term: 1, ID: "r1", Node: node})
 }
 
 func (w *world) wantNoLaunch() {

@@ -23,8 +23,8 @@ func TestARunEndsWhileItsNodeRestarts(t *testing.T) {
 			w.driver = fake.New("process", fake.Hooks{})
 			w.drivers = []driver.Driver{w.driver}
 			w.start()
-			w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}},
-				fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+			w.Must(fsm.StartRun{Group: "web", Command: []string{"/migrate"}},
+				fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "r1", Node: "n1"})
 			w.pass(time.Second)
 			if w.shutDown(); exit == nil {
 				w.driver.EndAll()
@@ -56,8 +56,8 @@ func TestHeldRunsBeginAfterTheRelease(t *testing.T) {
 		}
 
 		release := w.agent.HoldRuns()
-		w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}},
-			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+		w.Must(fsm.StartRun{Group: "web", Command: []string{"/migrate"}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "r1", Node: "n1"})
 		expect(fsm.RunPlanned, 0)
 
 		release()

@@ -38,7 +38,7 @@ func newStory(t rapid.TB, policies ...*fsm.Policy) *story {
 	none := fsm.Restraint{Window: minutes(0), Cooldown: minutes(0), Tolerance: new(0.0)}
 	return &story{
 		t: t, seen: fsm.Observation{At: noon, Interval: fsm.Duration(interval)},
-		Basis: fsm.Basis{MinSize: 1, MaxSize: 10, Desired: 5, Policies: policies, Scaling: fsm.Scaling{Grow: none, Shrink: none}},
+		MinSize: 1, MaxSize: 10, Desired: 5, Policies: policies, Scaling: fsm.Scaling{Grow: none, Shrink: none},
 	}
 }
 

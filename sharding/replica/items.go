@@ -126,8 +126,7 @@ func (r *Replica) shelve(c Change) {
 
 	record, end := journal.LastRecord()
 	end -= c.following
-	for n := len(c.entries) - 1; n >= 0; n-- {
-		e := c.entries[n]
+	for _, e := range slices.Backward(c.entries) {
 		start := end - len(e.Value)
 		if len(e.Value) <= logged.MaxLength && start <= math.MaxInt32 && isKept(e) {
 			t.shelve(e, logged.SpotOf(e.Value, record, start))

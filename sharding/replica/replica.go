@@ -58,7 +58,7 @@ type follower struct {
 
 // New returns an empty replica of a shard.
 func New(id ID, j Journal, l Limits) *Replica {
-	return &Replica{id: id, journal: j, limits: l, content: content{table: newTable()}}
+	return &Replica{id: id, journal: j, limits: l, table: newTable()}
 }
 
 // Replay makes a change that the journal has had, before the replica sees any row. It returns false

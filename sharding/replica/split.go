@@ -57,7 +57,7 @@ func (r *Replica) ReplaySplit(c Change, parts []*Replica) {
 // Retire ends a replica whose shard was split. It notes nothing from now on, whoever still knows it.
 func (r *Replica) Retire() {
 	r.Resign()
-	*r = Replica{id: r.id, store: r.store, journal: r.journal, limits: r.limits, content: content{table: newTable()}, gone: true}
+	*r = Replica{id: r.id, store: r.store, journal: r.journal, limits: r.limits, table: newTable(), gone: true}
 }
 
 // split returns the parts of a table, which must not be used afterwards.

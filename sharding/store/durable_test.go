@@ -79,7 +79,7 @@ func (w lots) owner(key string) (c durablekeys.Caller) {
 	w.Until("the key has an owner", func() bool {
 		n, _ := sharding.ShardOf(w.keyspace("lots"), key)
 		shard, _ := w.State().ShardAt("lots", n)
-		c = durablekeys.Caller{Group: "lots", Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
+		c = durablekeys.Caller{Group: "lots", Instance: shard.Owner, Key: key, Epoch: shard.Epoch}
 		return shard.Owner != ""
 	})
 	return c

@@ -18,7 +18,7 @@ func TestDurableKeysAreCounted(t *testing.T) {
 
 		nodes := w.replicas("0")
 		count := func() []durablekeys.Census { return w.Nodes()[nodes[1]].Store.CountDurableKeys(w.context()) }
-		want := durablekeys.Census{Group: "lots", Counts: durablekeys.Counts{Keys: keys}, IsComplete: true}
+		want := durablekeys.Census{Group: "lots", Keys: keys, IsComplete: true}
 		if got := count(); len(got) != 1 || got[0] != want {
 			t.Errorf("the counts are %+v", got)
 		}

@@ -577,7 +577,7 @@ func TestErasureLosesNothingInACrash(t *testing.T) {
 
 	withSecrets(t, disks, func(t *testing.T, w erasing) {
 		w.deleteAlice()
-		for appends := int64(0); appends < 50; appends++ {
+		for appends := range int64(50) {
 			log.appendsLeft.Store(appends)
 			w.erase(fmt.Sprint("id", appends))
 			hasCrashed := log.appendsLeft.Swap(-1) < 0

@@ -35,7 +35,7 @@ func Poller() func(own int64, others []int64) []uint64 {
 		reports := map[uint64]peer{}
 		for n, bytes := range others {
 			all = append(all, &fsm.Store{Number: uint64(n)})
-			reports[uint64(n)] = peer{report: report{Bytes: bytes}}
+			reports[uint64(n)] = peer{Bytes: bytes}
 		}
 
 		for _, store := range p.next(all, reports, own) {

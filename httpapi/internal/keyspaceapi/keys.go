@@ -245,7 +245,7 @@ func listKeys(ctx context.Context, c *api.Call, keys Keys) error {
 		out.Next = api.CursorOf(found[len(found)-1].Key)
 	}
 	for _, v := range found {
-		item := client.KeyValue{KeyInfo: client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: encodableTime(v.Expires)}}
+		item := client.KeyValue{Key: v.Key, Revision: v.Revision, ExpiresAt: encodableTime(v.Expires)}
 		if !utf8.ValidString(v.Key) {
 			item.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(v.Key))
 		}

@@ -35,5 +35,5 @@ func CheckBalances(paid, balances []int64) error {
 // CompareFailures fails if an outage of the proxy "victim" has failed requests at other proxies.
 func CompareFailures(before, after map[string]int) error {
 	o := &outage{story: &story{out: io.Discard}, victim: &agent{traffic: "victim"}}
-	return o.compareBank(audit{books: books{failed: before}}, audit{books: books{failed: after}})
+	return o.compareBank(audit{failed: before}, audit{failed: after})
 }

@@ -69,7 +69,7 @@ func newFleet(binary, dir string, onExit func(error)) (*fleet, error) {
 	for i := range maxNodes {
 		port := base + i*portStride
 		a := &agent{
-			process: process{name: fmt.Sprintf("n%d", i+1), onExit: onExit}, zone: string(rune('a' + i)), binary: binary,
+			name: fmt.Sprintf("n%d", i+1), onExit: onExit, zone: string(rune('a' + i)), binary: binary,
 			api: loopback(port), peer: loopback(port + 1), gossip: loopback(port + 2), traffic: loopback(port + 3), redis: loopback(port + 5),
 		}
 		a.keysPort = port + 7

@@ -127,7 +127,7 @@ func tokenDelete(env *command.Env) *cobra.Command {
 				return err
 			}
 
-			done := revocation{Done: client.Done{Message: "token " + args[0] + " revoked"}}
+			done := revocation{Message: "token " + args[0] + " revoked"}
 			if err := done.findRemains(ctx, c, token); err != nil {
 				done.Incomplete = true
 				env.Out.Notef("warning: could not check which tokens, crons and runs it leaves behind: %s", err.Error())

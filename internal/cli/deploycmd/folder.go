@@ -100,7 +100,7 @@ func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *
 
 	var groups []*folderGroup
 	for _, i := range folder.Items(fsm.KindGroup) {
-		g := &folderGroup{deployment: deployment{out: env.Out, c: c, name: i.Names[0]}}
+		g := &folderGroup{out: env.Out, c: c, name: i.Names[0]}
 		if err := g.readBefore(ctx); err != nil {
 			return err
 		}

@@ -106,7 +106,7 @@ func TestAnExportIsImportedAsItWas(t *testing.T) {
 
 	file := bytes.NewBufferString(durablecmd.BeginMark)
 	for _, w := range keys {
-		state := &client.DurableState{DurableKey: client.DurableKey{Key: w.Key}, Values: durablecmd.ViewValues(w.Values)}
+		state := &client.DurableState{Key: w.Key, Values: durablecmd.ViewValues(w.Values)}
 		if w.Key[0] == 0xff {
 			state.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(w.Key))
 		}

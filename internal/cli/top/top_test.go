@@ -265,9 +265,9 @@ paceline_proxy_instance_request_seconds_count{group="web",instance="i1"} %d
 func TestSelect(t *testing.T) {
 	r, e, p := 5.0, 7.0, 3.0
 	tab := &top.Table{Services: []top.Service{
-		{Group: "api", Traffic: top.Traffic{Requests: &p, Errors: &p}, Instances: []top.Instance{{ID: "1", Node: "n1"}, {ID: "2", Node: "n2", Traffic: top.Traffic{Requests: &r, InFlight: 2}}}},
-		{Group: "shop", Traffic: top.Traffic{Requests: &r, Errors: &e, InFlight: 4, P99: &p}, Instances: []top.Instance{{ID: "3", Node: "n1"}}},
-		{Group: "web", Traffic: top.Traffic{Requests: &e, Errors: &p, InFlight: 1, P50: &e, P99: &r}},
+		{Group: "api", Requests: &p, Errors: &p, Instances: []top.Instance{{ID: "1", Node: "n1"}, {ID: "2", Node: "n2", Requests: &r, InFlight: 2}}},
+		{Group: "shop", Requests: &r, Errors: &e, InFlight: 4, P99: &p, Instances: []top.Instance{{ID: "3", Node: "n1"}}},
+		{Group: "web", Requests: &e, Errors: &p, InFlight: 1, P50: &e, P99: &r},
 	}}
 	show := func(text string, by top.Order) string {
 		var out []string

@@ -82,8 +82,8 @@ func (*Repairer) Tasks(context.Context, *fsm.Keyspace, string, string, int) ([]d
 // Measure implements [durablekeys.Sizer]. "bob" has receipts and messages, and "ghost" has nothing but receipts.
 func (*Repairer) Measure(_ context.Context, _ *fsm.Keyspace, keys durablekeys.KeyRange, limit int) (list []durablekeys.KeySizes, hasMore bool, _ error) {
 	list = []durablekeys.KeySizes{
-		{Key: "bob", Sizes: durablekeys.Sizes{Receipts: durablekeys.Size{Count: 3, Bytes: 3 << 10}, Messages: durablekeys.Size{Count: 2, Bytes: 28}}},
-		{Key: "ghost", Sizes: durablekeys.Sizes{Receipts: durablekeys.Size{Count: 8, Bytes: 2 << 20}}},
+		{Key: "bob", Receipts: durablekeys.Size{Count: 3, Bytes: 3 << 10}, Messages: durablekeys.Size{Count: 2, Bytes: 28}},
+		{Key: "ghost", Receipts: durablekeys.Size{Count: 8, Bytes: 2 << 20}},
 	}
 
 	list = slices.DeleteFunc(list, func(k durablekeys.KeySizes) bool {

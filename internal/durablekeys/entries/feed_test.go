@@ -13,7 +13,7 @@ import (
 func openingOf(id string) entries.Turn { return entries.Turn{Key: "a", Opens: id} }
 
 func (s *shard) publish(size int) {
-	frame := durablekeys.AddressedFrame{Frame: durablekeys.Frame{Data: make([]byte, size)}}
+	frame := durablekeys.AddressedFrame{Data: make([]byte, size)}
 	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Publish: []durablekeys.AddressedFrame{frame}})
 }
 

@@ -86,7 +86,7 @@ func TestAnAlarmThatPublishesALargeValueIsNoUpkeep(t *testing.T) {
 	s.mustTake(entries.Turn{Key: "a"}, sets(strings.Repeat("1", 5000), "x"))
 
 	effects := sets("", "x")
-	effects.Publish = []durablekeys.AddressedFrame{{Frame: durablekeys.Frame{Data: make([]byte, 5000)}}}
+	effects.Publish = []durablekeys.AddressedFrame{{Data: make([]byte, 5000)}}
 	s.mustTake(entries.Turn{Key: "a", Cause: s.ringNewAlarm("a")}, effects)
 
 	if s.result.IsUpkeep || s.result.Exchange != entries.EvenExchange {

@@ -192,7 +192,7 @@ func DecodeSizes(b []byte) (list []durablekeys.KeySizes, next string, err error)
 	in := replica.Reader{B: b}
 	next = string(in.Bytes())
 	for len(in.B) > 0 && !in.Bad {
-		list = append(list, durablekeys.KeySizes{Key: string(in.Bytes()), Sizes: durablekeys.Sizes{Receipts: readSize(&in), Messages: readSize(&in)}})
+		list = append(list, durablekeys.KeySizes{Key: string(in.Bytes()), Receipts: readSize(&in), Messages: readSize(&in)})
 		list[len(list)-1].Deferred = int(in.Uint())
 	}
 

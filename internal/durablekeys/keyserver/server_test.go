@@ -80,7 +80,7 @@ func TestAReadCanBeSentBack(t *testing.T) {
 	if got := w.ask(t, "GET", "", ""); string(got.Body) != `{"revision":0,"values":{}}`+"\n" {
 		t.Errorf("an empty key is %s", got.Body)
 	}
-	if want := (durablekeys.Caller{Group: "lots", Instance: "i1", Address: durablekeys.Address{Key: "a/", Epoch: 7, Alarm: 3}}); w.caller != want {
+	if want := (durablekeys.Caller{Group: "lots", Instance: "i1", Key: "a/", Epoch: 7, Alarm: 3}); w.caller != want {
 		t.Errorf("the caller is %+v", w.caller)
 	}
 

@@ -40,7 +40,7 @@ func (c *cohort) showProgress(list []progress) {
 			continue
 		}
 		for _, data := range p.Frames {
-			c.send(durablekeys.AddressedFrame{Frame: durablekeys.Frame{Data: data}})
+			c.send(durablekeys.AddressedFrame{Data: data})
 		}
 	}
 }

@@ -49,7 +49,7 @@ func TestUnsetFieldsChangeNothing(t *testing.T) {
 		`{"Values":{},"Alarm":"0001-01-01T00:00:00Z","CancelAlarm":false,"Status":0,"Headers":{},"Text":"","Base64":"","Read":{"Names":[],"Prefix":"","After":"","Limit":0}}`,
 		`{"alarm": ""}`, `{"read": {"names": null, "prefix": ""}}`, `{"values": null, "read": {"names": []}}`,
 	}
-	for _, name := range strings.Fields("values alarm cancelAlarm send read status headers text base64") {
+	for name := range strings.FieldsSeq("values alarm cancelAlarm send read status headers text base64") {
 		unset = append(unset, fmt.Sprintf(`{%q: null}`, name), fmt.Sprintf(`{%q: [ ]}`, name))
 	}
 

@@ -181,7 +181,7 @@ func (w *world) stopOwner(id string) {
 
 // deploy replaces the only instance with one of a new version.
 func (w *world) deploy(old, next string, handles ...string) {
-	w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 	g, _ := w.State().Groups.Get(group)
 	w.Must(fsm.PutTemplate{Template: fsm.Template{Name: next, Driver: "process", Command: fsm.SampleCommand, Turns: true, Handles: handles}})
 	w.Must(fsm.PutGroup{Group: fsm.Group{Name: group, Template: next, MaxSize: 2, Desired: 1, Service: g.Service}})

@@ -287,7 +287,7 @@ func TestATurnRunsAgainAfterAWriteThroughTheStorage(t *testing.T) {
 		result := w.begin("POST", "a", "")
 
 		shard, _ := entries.ShardOf(w.State(), group, "a")
-		owner := durablekeys.Caller{Group: group, Instance: "i1", Address: durablekeys.Address{Key: "a", Epoch: shard.Epoch}}
+		owner := durablekeys.Caller{Group: group, Instance: "i1", Key: "a", Epoch: shard.Epoch}
 		change := durablekeys.Change{Values: []durablekeys.Value{{Name: "requests", JSON: json.RawMessage("7")}}}
 		if _, err := w.Nodes()["n1"].Store.DurableKeys().Write(t.Context(), owner, change); err != nil {
 			t.Fatal(err)

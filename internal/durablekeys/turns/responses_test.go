@@ -404,7 +404,7 @@ func TestKeysAreMeasuredInPages(t *testing.T) {
 			t.Errorf("the empty keys are %q", got)
 		}
 
-		sender := durablekeys.KeySizes{Key: "sender", Sizes: durablekeys.Sizes{Messages: durablekeys.Size{Count: 1, Bytes: 3}}}
+		sender := durablekeys.KeySizes{Key: "sender", Messages: durablekeys.Size{Count: 1, Bytes: 3}}
 		if list, _ := w.measure(durablekeys.KeyRange{First: "f", Only: durablekeys.EmptyKeys}, 100); !slices.Equal(list, []durablekeys.KeySizes{sender}) {
 			t.Errorf("the later empty keys are %+v", list)
 		}

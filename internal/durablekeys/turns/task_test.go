@@ -469,7 +469,7 @@ func TestALostConnectionIsAnAttemptUnlessItsOwnerWasStopped(t *testing.T) {
 func TestAVersionOnTrialCannotUseUpTheLastAttempt(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		endRollout := func() {
-			w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 		}
 		endRollout()
 

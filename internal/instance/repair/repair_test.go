@@ -29,7 +29,7 @@ func succeed(c *fsmtest.Cluster) {
 	if r == nil {
 		return
 	}
-	c.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: r.Revision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	c.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: r.Revision, State: fsm.RolloutSucceeded})
 }
 
 func TestPausesDoubleAndAreForgotten(t *testing.T) {

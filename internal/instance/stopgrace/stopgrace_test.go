@@ -41,7 +41,7 @@ func (s *story) end(state fsm.RolloutState, replaced ...string) {
 		s.stop(id)
 		s.Report(id, fsm.Stopped, "")
 	}
-	s.Must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: state}})
+	s.Must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: fsmtest.Term, State: state})
 }
 
 func (s *story) stop(id string) { s.Must(fsm.StopInstances{Instances: []string{id}, Cause: "a test"}) }

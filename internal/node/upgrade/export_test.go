@@ -40,7 +40,7 @@ func AwaitHello(ctx context.Context, path string) error {
 // FailToUpgrade has a process without a node try a binary that cannot be executed.
 func FailToUpgrade(ctx context.Context, path string, log *slog.Logger) {
 	p := &Process{path: path, log: log}
-	_, _ = p.Upgrade(ctx, &Call{Request: Request{Unsupervised: true}, ctx: ctx})
+	_, _ = p.Upgrade(ctx, &Call{Unsupervised: true, ctx: ctx})
 }
 
 // RelayTurn passes a call to the node that has a data directory, as a process does that has yielded.

@@ -186,7 +186,7 @@ func (p *pair) addMember() (id string) {
 	p.resize(fsm.ResizeNodePool{Add: []fsm.MachineRequest{{Invitation: invitation}}})
 
 	key := bytes.Repeat([]byte{2}, ed25519.PublicKeySize)
-	use := fsm.UseInvitation{NewMember: fsm.NewMember{Node: id, Key: key, SealKey: key, ClusterKey: []byte{3}}, Invitation: invitation.Key}
+	use := fsm.UseInvitation{Node: id, Key: key, SealKey: key, ClusterKey: []byte{3}, Invitation: invitation.Key}
 	use.Signature = ed25519.Sign(secret, use.Signed())
 	p.Must(use, fsm.RegisterNode{Node: fsm.Node{Name: id, Incarnation: 1, Resources: size}})
 	return id

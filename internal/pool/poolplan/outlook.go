@@ -19,7 +19,7 @@ func Outlook(s *fsm.State, group string, now time.Time) (text string, willGrow b
 		return "", false
 	}
 
-	p := &planner{Input: Input{State: s, Now: now}, sketch: scaling.NewSketch(s, now)}
+	p := &planner{State: s, Now: now, sketch: scaling.NewSketch(s, now)}
 	unplaced := p.place(p.sketch.Missing())
 	k := slices.IndexFunc(unplaced, func(d scaling.Demand) bool { return d.Group.Name == group && !d.IsRun })
 	if k < 0 {

@@ -330,7 +330,7 @@ func TestRemoval(t *testing.T) {
 		return func(w *world) { w.nodes(1); w.web(1); more(w); w.fixed("n", ""); w.overdue() }
 	}
 	run := func(w *world) {
-		w.Apply(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{fsm.SampleCommand}}})
+		w.Apply(fsm.StartRun{Group: "web", Command: []string{fsm.SampleCommand}})
 		w.Reconcile()
 	}
 	protectDuringDrain := func(w *world) {

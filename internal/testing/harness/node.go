@@ -98,7 +98,7 @@ func (c *Cluster) StartNode(binary, name string, flags ...string) *Node {
 
 func (c *Cluster) newNode(binary, name string) *Node {
 	c.tb.Helper()
-	return &Node{Address: Address{IP: Loopback, Base: PortBase(c.tb)}, Name: name, cluster: c, binary: binary}
+	return &Node{IP: Loopback, Base: PortBase(c.tb), Name: name, cluster: c, binary: binary}
 }
 
 // Start runs the node's agent. Its home directory is the cluster's, so all nodes share the cluster key, and not the user's.

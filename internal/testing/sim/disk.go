@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -276,9 +277,9 @@ func (v *processDisk) LastIndex() (uint64, error) {
 func (v *processDisk) GetLog(index uint64, out *raft.Log) error {
 	v.disk.mu.Lock()
 	defer v.disk.mu.Unlock()
-	for k := len(v.disk.pending) - 1; k >= 0; k-- {
-		if v.disk.pending[k].Index == index {
-			*out = *v.disk.pending[k]
+	for _, entry := range slices.Backward(v.disk.pending) {
+		if entry.Index == index {
+			*out = *entry
 			return nil
 		}
 	}

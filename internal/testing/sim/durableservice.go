@@ -231,7 +231,7 @@ func (w *World) countLayout(c fsm.Change) {
 // ownerOf returns the owner of a key in a state, and its machine; nil if there is none.
 func (w *World) ownerOf(s *fsm.State, key string) (c durablekeys.Caller, host *machine) {
 	shard, _ := entries.ShardOf(s, groupOfKey(key), key)
-	c = durablekeys.Caller{Group: groupOfKey(key), Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
+	c = durablekeys.Caller{Group: groupOfKey(key), Instance: shard.Owner, Key: key, Epoch: shard.Epoch}
 
 	i, exists := s.Instances.Get(shard.Owner)
 	if !exists {

@@ -291,9 +291,9 @@ func variants() map[string]func() *memberlist.Config {
 func TestMeasureGossip(t *testing.T) {
 	tier.Require(t, tier.Bench)
 	all := variants()
-	for _, name := range strings.Split(*gossipOnly, ",") {
-		for _, size := range strings.Split(*gossipSizes, ",") {
-			for _, loss := range strings.Split(*gossipLoss, ",") {
+	for name := range strings.SplitSeq(*gossipOnly, ",") {
+		for size := range strings.SplitSeq(*gossipSizes, ",") {
+			for loss := range strings.SplitSeq(*gossipLoss, ",") {
 				n, _ := strconv.Atoi(size)
 				p, _ := strconv.ParseFloat(loss, 64)
 				measureGossip(t, name, all[name], n, p)

@@ -79,7 +79,7 @@ func (w *World) addMachineWith(prepare func(*machine)) *machine {
 		w: w, num: num, name: fmt.Sprintf("n%d", num), disk: NewDisk(),
 		lifecycle: make(chan struct{}, 1), ip: fmt.Sprintf("10.0.0.%d", num),
 	}
-	m.secrets = &cluster.Keys{Own: peer.NewSecret(), ClusterKey: cluster.ClusterKey{Secret: w.clusterKey}, Shared: true}
+	m.secrets = &cluster.Keys{Own: peer.NewSecret(), Secret: w.clusterKey, Shared: true}
 	m.secrets.Save = func(newest cluster.ClusterKey) error { // a node does so once at a time, and none runs when the next starts
 		m.secrets.ClusterKey = newest
 		return nil

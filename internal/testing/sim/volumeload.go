@@ -102,7 +102,7 @@ func (o *volumeOperator) restart(ctx context.Context) {
 }
 
 func (o *volumeOperator) backUp(ctx context.Context) {
-	o.w.requestForVolume(ctx, fsm.StartRun{Group: volumeGroup, RunSpec: fsm.RunSpec{Command: []string{backupCommand}}})
+	o.w.requestForVolume(ctx, fsm.StartRun{Group: volumeGroup, Command: []string{backupCommand}})
 }
 
 // recreate deletes the group, and creates it again at once if it is gone within some seconds.

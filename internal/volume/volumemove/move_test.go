@@ -316,8 +316,8 @@ func TestMoveStopsTheInstanceOnlySoOften(t *testing.T) {
 func TestMoveWaitsForRuns(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.state.Must(
-			fsm.StartRun{Group: group, RunSpec: fsm.RunSpec{Command: []string{fsm.SampleCommand}}},
-			fsm.PlaceRun{Group: group, Run: 1, Launch: fsm.Launch{ID: "run", Node: source}, Term: fsmtest.Term},
+			fsm.StartRun{Group: group, Command: []string{fsm.SampleCommand}},
+			fsm.PlaceRun{Group: group, Run: 1, ID: "run", Node: source, Term: fsmtest.Term},
 		)
 		w.report(source, "run", fsm.Starting, fsm.Running)
 		w.move()

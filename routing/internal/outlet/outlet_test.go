@@ -86,7 +86,7 @@ func (s *served) wantEnd(want durablekeys.Reason) {
 
 func TestTinyFramesCountWithTheirMemory(t *testing.T) {
 	withWebSocket(t, func(s *served) {
-		frame := &durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: []byte("x")}}
+		frame := &durablekeys.SharedFrame{Data: []byte("x")}
 		send := func(count int) {
 			for range count {
 				s.Send(frame)
@@ -124,9 +124,9 @@ func TestASilentClientGetsAPingAndIsThenClosed(t *testing.T) {
 func TestAClientThatIgnoresItsCloseFrameIsCutOff(t *testing.T) {
 	withWebSocket(t, func(s *served) {
 		_, _ = io.WriteString(s.client, "\x82\x81maskx")
-		s.Send(&durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: []byte("last")}})
+		s.Send(&durablekeys.SharedFrame{Data: []byte("last")})
 		s.Close(durablekeys.ByProgram)
-		s.Send(&durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: []byte("late")}})
+		s.Send(&durablekeys.SharedFrame{Data: []byte("late")})
 
 		began := time.Now()
 		s.expect("\x81\x04last\x88\x09\x03\xe8program")
@@ -139,7 +139,7 @@ func TestAClientThatIgnoresItsCloseFrameIsCutOff(t *testing.T) {
 
 func TestAFrameIsChargedOnceForAllItsReceivers(t *testing.T) {
 	withWebSocket(t, func(s *served) {
-		frame := &durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: make([]byte, 200_000)}, Receivers: 20}
+		frame := &durablekeys.SharedFrame{Data: make([]byte, 200_000), Receivers: 20}
 		for range 20 {
 			s.Send(frame)
 		}

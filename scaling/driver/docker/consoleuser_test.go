@@ -20,7 +20,7 @@ func TestACommandWithItsOwnUserAndVariables(t *testing.T) {
 
 	start := func(user, script string) (driver.Session, error) {
 		overrides := &driver.Overrides{User: user, Environment: map[string]string{"GREETING": "a=b c"}}
-		return n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Console: driver.Console{Overrides: overrides}, Argv: []string{"sh", "-c", script}})
+		return n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Overrides: overrides, Argv: []string{"sh", "-c", script}})
 	}
 
 	s, err := start("1234:50", `echo "$(id -u):$(id -g) $GREETING"`)
@@ -52,7 +52,7 @@ func TestACommandIsRootOnlyWhereTheNodeAllowsIt(t *testing.T) {
 	n.run(t, app("host", ""))
 
 	for _, user := range []string{"root", "0", "000:50"} {
-		exec := driver.ConsoleExec{Console: driver.Console{Overrides: &driver.Overrides{User: user}}, Argv: []string{"/paceline", "version"}}
+		exec := driver.ConsoleExec{Overrides: &driver.Overrides{User: user}, Argv: []string{"/paceline", "version"}}
 		s, err := n.ExecConsole(t.Context(), "host", exec)
 		if err == nil {
 			s.Close()

@@ -60,7 +60,7 @@ func HasLandlock() bool { return landlockABI() >= landlockTruncateABI }
 
 // Sandboxed returns a driver with only a sandbox, even if its private directory is a temporary one.
 func Sandboxed(c Config, secrets, mountinfo, etc string) *Driver {
-	d := &Driver{registry: registry{cfg: c, allow: c.Allow}, secrets: secrets}
+	d := &Driver{cfg: c, allow: c.Allow, secrets: secrets}
 	private, _ := followLinks(c.Private[0])
 	d.resolveSandbox([]string{private}, parseMounts(mountinfo), etc)
 	return d

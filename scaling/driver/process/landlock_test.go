@@ -51,7 +51,7 @@ try head -c1 %[4]s/bank/log
 echo can reopen /proc/self/fd/2 > /dev/stderr
 echo done; exec sleep 60`, key, secrets, bank.PID, n.cfg.Dir)))
 	out := n.output(t, "shop", "done")
-	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(out), "\n") {
 		own := strings.Contains(line, "paceline-shop") || strings.Contains(line, "/etc/") || strings.Contains(line, "/self/") || strings.Contains(line, "/file")
 		if line != "done" && own != strings.HasPrefix(line, "can ") {
 			t.Errorf("the instance says: %s", line)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -264,7 +265,7 @@ type undoList []func()
 func (u *undoList) add(f func()) { *u = append(*u, f) }
 
 func (u undoList) run() {
-	for k := len(u) - 1; k >= 0; k-- {
-		u[k]()
+	for _, step := range slices.Backward(u) {
+		step()
 	}
 }

@@ -141,8 +141,7 @@ func TestInstancesCannotSignalTheNode(t *testing.T) {
 		go func() { done <- signal(tid) }()
 		return <-done
 	})
-	var refused *exec.ExitError
-	if !errors.As(err, &refused) {
+	if _, ok := errors.AsType[*exec.ExitError](err); !ok {
 		t.Errorf("uid %d may signal the node: %v", nobody, err)
 	}
 }

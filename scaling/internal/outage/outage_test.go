@@ -31,7 +31,7 @@ func newShop(oldLinks ...fsm.Link) *shop {
 	s.Run("web", "web-1", "n1", fsmtest.Address, fsm.Healthy)
 
 	first := s.State().LastRollout("web")
-	s.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: first.Revision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	s.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: first.Revision, State: fsm.RolloutSucceeded})
 	s.deploy("web", "2", &fsm.Service{}, fsm.Link{Group: "db"})
 	return s
 }

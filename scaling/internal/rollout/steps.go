@@ -63,12 +63,12 @@ type judgement struct {
 }
 
 func spoiledBecause(cause string) judgement {
-	return judgement{Verdict: canary.Verdict{Reason: "restarting the measurement because " + cause}, isSpoiled: true}
+	return judgement{Reason: "restarting the measurement because " + cause, isSpoiled: true}
 }
 
 // undecided returns a judgement that repeats the figures in the rollout's row.
 func undecided(g *group.Group, why string) judgement {
-	return judgement{Verdict: canary.Verdict{Reason: why, Canary: g.Rollout.Canary, Baseline: g.Rollout.Baseline}}
+	return judgement{Reason: why, Canary: g.Rollout.Canary, Baseline: g.Rollout.Baseline}
 }
 
 // judge compares the canaries with the baseline. A measurement is spoiled once one of these instances has come or gone,

@@ -188,7 +188,7 @@ func TestScrolls(t *testing.T) {
 	u.send(tea.WindowSizeMsg{Width: 80, Height: 7})
 	var seen []string
 	for range 6 {
-		for _, l := range strings.Split(u.screen(), "\n") {
+		for l := range strings.SplitSeq(u.screen(), "\n") {
 			if strings.HasPrefix(l, "> ") {
 				name := strings.Join(strings.Fields(l)[1:3], "")
 				seen = append(seen, strings.TrimLeft(name, "…A"))

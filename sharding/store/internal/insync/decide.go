@@ -56,7 +56,7 @@ type Decision struct {
 // The cases are the priorities, the highest first. Each reports whether it has settled the decision, which may be to
 // wait. One that has not may still have updated the memory, for example to pause writes.
 func Decide(s *Shard) Decision {
-	d := decider{shard: s, Decision: Decision{Memory: s.Memory}}
+	d := decider{shard: s, Memory: s.Memory}
 	d.Memory.Stuck = ""
 
 	switch {
