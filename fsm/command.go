@@ -3,8 +3,9 @@ package fsm
 import (
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
-	"fmt"
 	"reflect"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // Command is one change of the state. Apply must be a pure function of the
@@ -153,7 +154,7 @@ type UnknownCommandError struct{ Name string }
 
 // Error names the command and what to do.
 func (e *UnknownCommandError) Error() string {
-	return fmt.Sprintf("the log holds the command %q, which this version does not know; start a newer paceline on this node", e.Name)
+	return frozen.Sprintf("the log holds the command %q, which this version does not know; start a newer paceline on this node", e.Name)
 }
 
 // commandsByName indexes the table.

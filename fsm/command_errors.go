@@ -2,9 +2,9 @@ package fsm
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/pacelinehq/paceline/fsm/types"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 type (
@@ -74,7 +74,7 @@ func (f *fieldErrors) check(ok bool, field, format string, args ...any) {
 
 // add records a problem with a field.
 func (f *fieldErrors) add(field, format string, args ...any) {
-	f.list = append(f.list, FieldError{Field: field, Message: fmt.Sprintf(format, args...)})
+	f.list = append(f.list, FieldError{Field: field, Message: frozen.Sprintf(format, args...)})
 }
 
 // err returns the collected problems as one error about a noun, or nil.

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // Plan lists the changes that an apply would make, or has made.
@@ -100,7 +102,7 @@ func (p *Plan) seal(s *State, want string) error {
 }
 
 func (i *PlanItem) say(format string, args ...any) {
-	i.Consequences = append(i.Consequences, fmt.Sprintf(format, args...))
+	i.Consequences = append(i.Consequences, frozen.Sprintf(format, args...))
 }
 
 func (i *PlanItem) explainGroupDeletion(s *State, g *Group) {

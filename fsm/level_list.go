@@ -3,10 +3,11 @@ package fsm
 import (
 	"cmp"
 	_ "embed"
-	"fmt"
 	"reflect"
 	"strconv"
 	"strings"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 //go:embed levels.txt
@@ -33,13 +34,13 @@ func parseLevels(text string) map[string]levelEntry {
 
 		ungated := len(words) == 4 && words[3] == "ungated" && strings.TrimSpace(reason) != ""
 		if len(words) != 3 && !ungated {
-			panic(fmt.Sprintf("fsm: levels.txt: %q is not KIND NAME LEVEL [ungated # REASON]", line))
+			panic(frozen.Sprintf("fsm: levels.txt: %q is not KIND NAME LEVEL [ungated # REASON]", line))
 		}
 
 		name := words[0] + " " + words[1]
 		level, err := strconv.Atoi(words[2])
 		if _, twice := entries[name]; err != nil || twice {
-			panic(fmt.Sprintf("fsm: levels.txt: %q has no valid level, or is listed twice", line))
+			panic(frozen.Sprintf("fsm: levels.txt: %q has no valid level, or is listed twice", line))
 		}
 		entries[name] = levelEntry{level: level, ungated: ungated}
 	}

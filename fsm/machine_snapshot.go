@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"hash"
 	"hash/crc32"
 	"io"
@@ -48,7 +47,7 @@ type section struct {
 
 // errSnapshot is the one error for bytes that are not an intact snapshot.
 func errSnapshot(format string, args ...any) error {
-	return Errorf(Invalid, "snapshot", "", "%s", fmt.Sprintf(format, args...)).
+	return Errorf(Invalid, "snapshot", "", format, args...).
 		WithHint("the file is truncated or damaged; take another one")
 }
 

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // This file has what the commands about nodes and members do for a node that is a pool's machine.
@@ -94,12 +96,12 @@ func (p *NodePool) mismatch(m *PoolMachine, n *Node) string {
 	case n.Resources.MemoryMiB < p.Resources.MemoryMiB:
 		return fmt.Sprintf("node %s has %d MiB of memory, not %d", n.Name, n.Resources.MemoryMiB, p.Resources.MemoryMiB)
 	case m.Zone != "" && n.Zone != m.Zone:
-		return fmt.Sprintf("node %s is in zone %q, not %q", n.Name, n.Zone, m.Zone)
+		return frozen.Sprintf("node %s is in zone %q, not %q", n.Name, n.Zone, m.Zone)
 	}
 
 	for _, key := range sortedKeys(p.Labels) {
 		if value, has := n.Labels[key]; !has || value != p.Labels[key] {
-			return fmt.Sprintf("node %s lacks the label %q", n.Name, key+"="+p.Labels[key])
+			return frozen.Sprintf("node %s lacks the label %q", n.Name, key+"="+p.Labels[key])
 		}
 	}
 	return ""

@@ -12,6 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/fsm/internal/table"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 const (
@@ -197,7 +198,7 @@ func (tx *Tx) stageRows(staged *State, data []byte) (rest []byte, err error) {
 		if into[at].Name() != string(name) { // rows of a table come together
 			at = slices.IndexFunc(into, func(t table.Any) bool { return t.Name() == string(name) })
 			if at < 0 {
-				return nil, fmt.Errorf("table %.64q is not known", name)
+				return nil, errors.New(frozen.Sprintf("table %.64q is not known", name))
 			}
 		}
 		if err := into[at].ReadRow(j, live[at], row); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // Service configures how every node's proxy routes traffic to a group's instances: on which listeners, for which
@@ -521,11 +522,11 @@ func (s *Service) clash(o *Service) string {
 				return fmt.Sprintf("a tcp listener has port %d for itself", x.Port)
 			case strings.TrimSuffix(s.DecodedPathPrefix(), "/") != strings.TrimSuffix(o.DecodedPathPrefix(), "/"):
 			case len(s.Hosts) == 0 && len(o.Hosts) == 0:
-				return fmt.Sprintf("both take any host with the path prefix %q", cmp.Or(s.PathPrefix, "/"))
+				return frozen.Sprintf("both take any host with the path prefix %q", cmp.Or(s.PathPrefix, "/"))
 			default:
 				for _, h := range s.Hosts {
 					if slices.Contains(o.Hosts, h) {
-						return fmt.Sprintf("both take host %s with the path prefix %q", h, cmp.Or(s.PathPrefix, "/"))
+						return frozen.Sprintf("both take host %s with the path prefix %q", h, cmp.Or(s.PathPrefix, "/"))
 					}
 				}
 			}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // TableVolumeSets is the name of [State.VolumeSets] in a [Change].
@@ -347,6 +349,6 @@ func (vs *VolumeSet) bind(node string) {
 // recordVolume adds an activity to a group that exists.
 func (tx *Tx) recordVolume(group, format string, args ...any) {
 	if tx.Groups.Has(group) {
-		tx.record(group, Activity{Type: ActivityVolume, Cause: fmt.Sprintf(format, args...)})
+		tx.record(group, Activity{Type: ActivityVolume, Cause: frozen.Sprintf(format, args...)})
 	}
 }

@@ -2,8 +2,9 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // ImageReport is what the nodes know of the container image of a group.
@@ -32,7 +33,7 @@ func (vs *VolumeSet) changesSince(before *VolumeSet, existed bool) (list []strin
 		return nil
 	}
 	say := func(v Volume, format string, args ...any) {
-		list = append(list, "volume "+vs.Title(v.Name)+" "+fmt.Sprintf(format, args...))
+		list = append(list, "volume "+vs.Title(v.Name)+" "+frozen.Sprintf(format, args...))
 	}
 
 	for _, v := range vs.Volumes {

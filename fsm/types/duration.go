@@ -2,8 +2,11 @@ package types
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // Duration is a [time.Duration] that is a Go duration string ("30s") in JSON.
@@ -32,7 +35,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	}
 	v, err := time.ParseDuration(s)
 	if err != nil {
-		return fmt.Errorf("a duration is a string such as \"30s\", \"5m\" or \"1h30m\", not %q", s)
+		return errors.New(frozen.Sprintf("a duration is a string such as \"30s\", \"5m\" or \"1h30m\", not %q", s))
 	}
 	*d = Duration(v)
 	return nil

@@ -5,8 +5,9 @@
 package types
 
 import (
-	"fmt"
 	"strings"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // Kind classifies an [Error]. One place in httpapi maps kinds to HTTP status
@@ -78,7 +79,7 @@ func (e *Error) Error() string {
 	if e.Noun != "" {
 		b.WriteString(e.Noun)
 		if e.Key != "" {
-			fmt.Fprintf(&b, " %q", e.Key)
+			b.WriteString(frozen.Sprintf(" %q", e.Key))
 		}
 		b.WriteString(": ")
 	}
@@ -96,13 +97,13 @@ func (e *Error) Error() string {
 // WithHint returns a copy of e that tells the user what to do next.
 func (e *Error) WithHint(format string, args ...any) *Error {
 	c := *e
-	c.Hint = fmt.Sprintf(format, args...)
+	c.Hint = frozen.Sprintf(format, args...)
 	return &c
 }
 
 // Errorf makes an error of a kind about a noun; key may be empty.
 func Errorf(kind Kind, noun, key, format string, args ...any) *Error {
-	return &Error{Kind: kind, Noun: noun, Key: key, Message: fmt.Sprintf(format, args...)}
+	return &Error{Kind: kind, Noun: noun, Key: key, Message: frozen.Sprintf(format, args...)}
 }
 
 // Missing is the error for a noun that does not exist.

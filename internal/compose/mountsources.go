@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // mountsLabel has a hash of the local paths that a group's mounts come from. With it, `compose restart` tells an edited file from
@@ -25,7 +27,7 @@ func (t *translation) labelMountSources() {
 		}
 
 		slices.Sort(sources)
-		hash := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%q", sources)))
+		hash := fmt.Sprintf("%.8x", sha256.Sum256([]byte(frozen.Sprintf("%q", sources))))
 		if s.group.Labels == nil {
 			s.group.Labels = map[string]string{}
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 const (
@@ -143,7 +144,7 @@ func requestsOf(group string, r client.DurableRequest) ([]durablekeys.OperatorRe
 			return nil, api.InvalidField("body", "", fmt.Sprintf("keysBase64[%d]", n), fmt.Sprintf("must be the base64 of 1 to %d bytes", durablekeys.MaxKey))
 		}
 
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", r.ID, key))
+		sum := sha256.Sum256([]byte(frozen.Sprintf("%q %q", r.ID, key)))
 		headers := maps.Clone(shared)
 		headers["Idempotency-Key"] = hex.EncodeToString(sum[:16])
 

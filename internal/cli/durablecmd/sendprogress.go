@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 const maxProgressFile = 256 << 20
@@ -64,7 +65,8 @@ func (k *keyProgress) hasSucceeded() bool { return k.Status/100 == 2 }
 func openProgress(f *sendFlags, cluster, group string, keys []string) (*sendProgress, error) {
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	r := f.request
-	request := fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %q %q %q", group, f.prefix, keys, r.Method, r.Path, r.Headers, r.Base64)))
+	sum := sha256.Sum256([]byte(frozen.Sprintf("%q %q %q %q %q %q %q", group, f.prefix, keys, r.Method, r.Path, r.Headers, r.Base64)))
+	request := fmt.Sprintf("%x", sum)
 
 	p, err := readProgress(f.progressFile)
 	switch {

@@ -40,7 +40,7 @@ var layers = slices.Concat(topLevel, families, narrower)
 
 // topLevel has a row for each directory beside internal.
 var topLevel = []layer{
-	{dir: "fsm"},
+	{dir: "fsm", may: []string{frozenDir}},
 	{dir: "artifact", may: []string{"fsm"}},
 	{dir: "cluster", may: []string{"fsm", "internal/shared/safeguard"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance", "internal/ownership"}, testsMay: []string{"sharding", "internal/pool/poolplan/plantest"}},

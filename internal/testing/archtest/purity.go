@@ -11,6 +11,9 @@ import (
 // fsmDir is the package whose code must be deterministic, with all packages below it.
 const fsmDir = "fsm"
 
+// frozenDir is the one package outside fsmDir that the replicated state imports. Other layers need it too.
+const frozenDir = "internal/text/frozen"
+
 // impureImports are what the replicated state must not reach: the machine it
 // runs on, chance, locks, and the layers above it. A package below one of
 // these is forbidden as well.
@@ -32,7 +35,7 @@ var clockCalls = []string{
 func checkFSMImports(c *checker, p *Package) {
 	for _, f := range fsmSources(p) {
 		importsOf(f, func(spec *ast.ImportSpec, name string) {
-			if dir, is := ours(name); is && !within(dir, fsmDir) {
+			if dir, is := ours(name); is && !within(dir, fsmDir) && dir != frozenDir {
 				c.report(f, spec.Pos(), "the replicated state must not import %s", name)
 			}
 			if slices.Contains(pureImports, name) {
@@ -76,7 +79,7 @@ func checkFSMGoroutines(c *checker, p *Package) {
 
 // fsmSources are the files that the purity rules look at.
 func fsmSources(p *Package) []*File {
-	if !within(p.Dir, fsmDir) {
+	if !within(p.Dir, fsmDir) && p.Dir != frozenDir {
 		return nil
 	}
 	return p.sources()

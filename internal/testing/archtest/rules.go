@@ -43,6 +43,8 @@ func Rules() []Rule {
 			Why: "the order of goroutines differs between replicas"},
 		{Name: "fsm-map-range", check: checkFSMMapRange, Waivable: true,
 			Why: "the order of a map differs between replicas"},
+		{Name: "unicode-tables", check: checkUnicodeTables,
+			Why: "the nodes of one cluster may be built with different versions of Go"},
 		{Name: "fsm-command-table", check: checkCommandTable,
 			Why: "the vocabulary of the log is one explicit table"},
 		{Name: "fsm-command-script", check: checkCommandScripts,

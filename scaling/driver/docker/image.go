@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -69,7 +70,7 @@ func (i image) content() string {
 	}
 
 	// %q prints maps in order, and does not tell null from empty, in which the stores differ.
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(frozen.Sprintf("%q", parts))))
 }
 
 func (d *Driver) inspectImage(ctx context.Context, name string) (image, error) {
