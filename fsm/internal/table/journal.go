@@ -168,7 +168,13 @@ func (t *Rows) WriteRows(write func(raw string) error) (err error) {
 // is the very same, so that no revision ever stands for two contents.
 func (t *Rows) ReadRow(j Journal, live Any, raw []byte) error {
 	v := t.spec.empty()
-	if err := jsonv2.Unmarshal(raw, v); err != nil {
+	var err error
+	if live == nil {
+		err = unmarshalExactly(raw, v) // the row must keep its hash
+	} else {
+		err = jsonv2.Unmarshal(raw, v) // a command: in every release, it turns an invalid byte into U+FFFD
+	}
+	if err != nil {
 		return fmt.Errorf("row of table %s does not decode", t.spec.name)
 	}
 	key := t.spec.key(v)

@@ -3,7 +3,6 @@
 package table
 
 import (
-	"encoding/json"
 	jsonv2 "encoding/json/v2"
 	"fmt"
 	"iter"
@@ -290,11 +289,11 @@ func (s *rowSpec) decode(r *row) any {
 }
 
 func (s *rowSpec) marshal(v any) string {
-	var raw strings.Builder // json.Marshal would copy the text once more
-	if err := json.NewEncoder(&raw).Encode(v); err != nil {
+	raw, err := marshalRow(v)
+	if err != nil {
 		panic(fmt.Sprintf("fsm: row of table %s does not encode: %v", s.name, err))
 	}
-	return raw.String()[:raw.Len()-len("\n")]
+	return raw
 }
 
 func (s *rowSpec) text(r *row) string {
