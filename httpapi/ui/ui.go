@@ -32,7 +32,8 @@ var static embed.FS
 // file is a file of the UI, ready to be sent.
 type file struct {
 	plain, zipped []byte
-	tag           string // of its content, within an ETag
+	// tag and zippedTag are the hashes of both, within an ETag. Another version of Go compresses to other bytes.
+	tag, zippedTag string
 }
 
 // files reads and compresses the files when the first one is asked for. Their names
@@ -51,8 +52,8 @@ var files = sync.OnceValue(func() map[string]file {
 		w, _ := gzip.NewWriterLevel(&zipped, gzip.BestCompression) // the level is a valid one
 		_, _ = w.Write(plain)                                      // memory takes all
 		_ = w.Close()
-		sum := sha256.Sum256(plain)
-		all[strings.TrimPrefix(name, "static/")] = file{plain, zipped.Bytes(), hex.EncodeToString(sum[:8])}
+		sum, zippedSum := sha256.Sum256(plain), sha256.Sum256(zipped.Bytes())
+		all[strings.TrimPrefix(name, "static/")] = file{plain, zipped.Bytes(), hex.EncodeToString(sum[:8]), hex.EncodeToString(zippedSum[:8])}
 		return nil
 	})
 	if err != nil {
@@ -79,7 +80,7 @@ func Serve(w http.ResponseWriter, r *http.Request, nodes []string) {
 	h.Add("Vary", "Accept-Encoding")
 	body, tag := f.plain, f.tag
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		body, tag = f.zipped, f.tag+"-gzip"
+		body, tag = f.zipped, f.zippedTag
 		h.Set("Content-Encoding", "gzip")
 	}
 	h.Set("ETag", `"`+tag+`"`)
