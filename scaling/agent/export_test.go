@@ -71,3 +71,6 @@ func (r *portReports) Record(found fsm.Listening, now time.Time) bool { return r
 func (r *portReports) IsRepeat(found fsm.Listening, now time.Time) bool {
 	return r.isRepeat(found, now)
 }
+
+// Clip cuts a text to a number of bytes.
+var Clip = clip

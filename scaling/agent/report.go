@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -169,11 +169,7 @@ func clip(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}
-	s = s[:limit-len("…")]
-	for len(s) > 0 && !utf8.ValidString(s[max(0, len(s)-utf8.UTFMax):]) {
-		s = s[:len(s)-1]
-	}
-	return s + "…"
+	return strings.ToValidUTF8(s[:limit-len("…")], "") + "…"
 }
 
 // notify wakes the reader of a channel of capacity 1.
