@@ -39,11 +39,13 @@ const (
 	LevelStateful = 14
 	// LevelTurns adds turns with their receipts and messages, the settings of alarms, and repairs of durable keys.
 	LevelTurns = 15
-	// LevelProducts adds what is new since release 0.7.0; levels.txt lists it.
+	// LevelProducts adds tasks, listeners, late responses, messages between groups, and values on disk.
 	LevelProducts = 16
+	// LevelDefaults adds what is new since release 0.8.0; levels.txt lists it.
+	LevelDefaults = 17
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelProducts
+	NewestLevel = LevelDefaults
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before
