@@ -21,7 +21,8 @@ const (
 	replacement = "\ufffd"
 )
 
-// marshalRow returns the JSON of a row as encoding/json of Go 1.26 writes it.
+// marshalRow returns the JSON of a row as encoding/json of Go 1.26 writes it. That holds for invalid bytes in values of
+// the plain type string, so Apply must not cut the key of a map, or a named string type, within a character.
 func marshalRow(row any) (string, error) {
 	var b strings.Builder // json.Marshal would copy the text once more
 	if err := json.NewEncoder(&b).Encode(row); err != nil {

@@ -4,21 +4,25 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 // pythonReprs returns what Python's repr prints between the quotes for a value, as a str and as bytes.
-// Whether it escapes an apostrophe depends on the text around the value.
+// Whether it escapes an apostrophe depends on the text around the value, and which characters it escapes on its
+// version of Unicode.
 func pythonReprs(value string) []string {
-	var text, bytes strings.Builder
+	var text, olderText, bytes strings.Builder
 	for _, r := range value {
 		text.WriteString(pythonEscape(r, strconv.IsPrint(r)))
+		olderText.WriteString(pythonEscape(r, frozen.IsPrint(r)))
 	}
 	for _, b := range []byte(value) {
 		bytes.WriteString(pythonEscape(rune(b), b >= ' ' && b <= '~'))
 	}
 
 	var forms []string
-	for _, form := range []string{text.String(), bytes.String()} {
+	for _, form := range []string{text.String(), olderText.String(), bytes.String()} {
 		forms = append(forms, form, strings.ReplaceAll(form, `'`, `\'`))
 	}
 	return forms

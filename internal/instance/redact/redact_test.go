@@ -24,6 +24,7 @@ func TestText(t *testing.T) {
 		"JSON in ASCII":      {"paßwort", `"pa\u00dfwort"`, `"[secret]"`},
 		"Python's repr":      {`Tr0ub'4dör"Zq9xK`, `'Tr0ub\'4dör"Zq9xK' b'Tr0ub\'4d\xc3\xb6r"Zq9xK'`, `'[secret]' b'[secret]'`},
 		"repr with escapes":  {"it's\\a\tb\u00a0\u200bé", `"it's\\a\tb\xa0\u200bé" b"it's\\a\tb\xc2\xa0\xe2\x80\x8b\xc3\xa9"`, `"[secret]" b"[secret]"`},
+		"repr of Unicode 15": {"hé\U0001fae9ter2", `'hé\U0001fae9ter2'`, `'[secret]'`},
 		"password of a URL":  {"postgres://billing:hunter2@db", "bad password hunter2 for billing", "bad password [secret] for billing"},
 		"too short":          {"on", "connection", "connection"},
 		"empty":              {"", "text", "text"},

@@ -14,6 +14,7 @@ import (
 )
 
 // Sprintf is [fmt.Sprintf], except that %q escapes the characters that are newer than Unicode 15.
+// The format must not have %T, %p, %#v or %#q.
 func Sprintf(format string, args ...any) string {
 	text := fmt.Sprintf(format, args...)
 	if !strings.ContainsFunc(text, needsEscape) {
@@ -53,6 +54,9 @@ func escape(quoted string) string {
 	}
 	return b.String()
 }
+
+// IsPrint is [strconv.IsPrint] with the tables of Unicode 15.
+func IsPrint(r rune) bool { return strconv.IsPrint(r) && !needsEscape(r) }
 
 // needsEscape reports whether r is neither ASCII nor printable in Unicode 15.
 func needsEscape(r rune) bool {
