@@ -30,7 +30,7 @@ func finishBody(c *Call, body *linger.Body) {
 			_ = body.DiscardFrom(c.s.open, connOf(c))
 		}
 
-	case status == http.StatusRequestEntityTooLarge, r.ContentLength > limits.MaxBodyBytes, r.ContentLength < 0:
+	case status == http.StatusRequestEntityTooLarge, r.ContentLength > limits.MaxBodyBytes, r.ContentLength < 0 && status >= http.StatusBadRequest:
 		// net/http resets an HTTP/2 stream that is still open when its handler returns, and curl drops a response that
 		// arrives together with that reset. Reading the body could send "100 Continue" after the response.
 		_ = conn.Flush()

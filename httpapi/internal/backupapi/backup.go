@@ -228,6 +228,7 @@ func (u *slowUpload) Read(p []byte) (int, error) {
 }
 
 // discardRest lets a client finish its upload. Otherwise it may see a broken connection instead of the error.
+// The server would discard only the first megabytes of a backup.
 func (u *slowUpload) discardRest() {
 	if u.isSending {
 		_, _ = io.Copy(io.Discard, u)

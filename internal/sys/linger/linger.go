@@ -23,15 +23,13 @@ const (
 // Handler returns a handler that discards what next has left of a body of HTTP/1.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isUpgrade := r.Header.Get("Upgrade") != "" // next may take the connection over
-		if r.ProtoMajor != 1 || isUpgrade {
-			next.ServeHTTP(w, r)
-			return
-		}
-
 		body := Watch(w, r)
 		next.ServeHTTP(w, r)
-		_ = body.Discard(r.Context()) // after an error, the server closes the connection
+
+		mayBeHijacked := r.Header.Get("Upgrade") != ""
+		if r.ProtoMajor == 1 && !mayBeHijacked {
+			_ = body.Discard(r.Context()) // after an error, the server closes the connection
+		}
 	})
 }
 
@@ -51,6 +49,11 @@ func Watch(w http.ResponseWriter, r *http.Request) *Body {
 	b := &Body{body: r.Body, conn: *http.NewResponseController(w)}
 	r.Body = b
 	_ = b.conn.EnableFullDuplex() // or the first flush would close the body; a recorder in a test has no such mode
+
+	// In that mode, net/http would take what follows a malformed trailer for the next request.
+	if r.ProtoMajor == 1 && r.ContentLength < 0 {
+		w.Header().Set("Connection", "close")
+	}
 	return b
 }
 
@@ -99,6 +102,7 @@ type boundedReader struct {
 func (r boundedReader) Read(p []byte) (int, error) {
 	wait := min(maxPause, time.Until(r.end))
 	if wait <= 0 || r.ctx.Err() != nil {
+		_ = r.conn.SetReadDeadline(time.Now()) // or net/http would go on discarding
 		return 0, io.EOF
 	}
 

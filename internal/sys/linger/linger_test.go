@@ -79,6 +79,28 @@ func TestAClientThatReadsLastGetsItsResponse(t *testing.T) {
 	}
 }
 
+func TestNothingAfterAMalformedTrailerIsARequest(t *testing.T) {
+	const requests = "PUT / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nbad\r\n" +
+		"GET /second HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n"
+
+	for name, handler := range map[string]http.HandlerFunc{"unread": refuse, "read": countAfterFlush} {
+		t.Run(name, func(t *testing.T) {
+			conn, err := net.Dial("tcp", serve(t, handler).Listener.Addr().String())
+			must(t, err)
+			defer conn.Close()
+			must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+
+			_, err = io.WriteString(conn, requests)
+			must(t, err)
+			responses, err := io.ReadAll(conn)
+			must(t, err)
+			if strings.Count(string(responses), "HTTP/1.1 ") != 1 {
+				t.Errorf("got %q", responses)
+			}
+		})
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
