@@ -10,7 +10,7 @@ readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellT
 readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES='(ComposeFiles|ThreeMachinesGuide)' SHOP=Shop
 readonly STATE_IN_PROXY='OneVisitorsErrors|PlannedMoves'
 readonly STEADY_SHARDS=SteadyShards ALARMS=Alarms CHECKOUT=Checkout LISTENERS=Listeners ON_DISK=OnDiskOutgrowsMemory
-readonly ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
+readonly HISTORIES=CommittedEntriesMatch ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
 
 # nightly_parts is the table of the parts. It calls its argument for each row with:
 #   the part's name, its number of slices, what to install for it (see install_for), what it covers, and its command.
@@ -19,6 +19,7 @@ nightly_parts() {
   local row=$1
   $row packages 1 e2e 'the long forms of the in-process packages' long_packages
   $row rollouts 1 - 'the planner in random rollouts and watches' part make test-packages PKGS=./scaling ARGS="-run '^Test($ROLLOUTS)'"
+  $row histories 1 - "cluster's logs through 500 histories of partitions, snapshots and elections" part make test-packages PKGS=./cluster ARGS="-run '^Test$HISTORIES'"
   $row fleets 2 - 'the planner on 80,000 random fleets that lack capacity' full_fleets
   $row mutations 1 - 'the rules of the planners, of replication and of backups' part make mutations
   $row models 2 - 'a million random walks each through sharding/replica and sharding/multi' model_walks
@@ -94,7 +95,7 @@ other_simulations() {
 }
 
 long_packages() {
-  part make test-packages SKIP="^Test($ROLLOUTS|$FLEETS)"
+  part make test-packages SKIP="^Test($ROLLOUTS|$FLEETS|$HISTORIES)"
   step every-value make test-every-value
   step other-models make models SKIP=^TestWalks
 }
@@ -116,7 +117,7 @@ race_all() {
 
 # Seed 8 has found a bug under the race detector.
 race_long() {
-  part make race RACE_PKGS='./cluster ./internal/cli ./internal/audit ./internal/backup'
+  part make race RACE_PKGS='./cluster ./internal/cli ./internal/audit ./internal/backup' ARGS="-skip '^Test$HISTORIES'"
   step race-seed make race RACE_PKGS='./internal/testing/sim -args -seed 8 -load 25s' TIER=quick SEEDS=
 }
 

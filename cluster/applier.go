@@ -312,11 +312,7 @@ func (a *applier) replace(s *fsm.State) {
 }
 
 // restore installs a snapshot from Raft, at the position that Raft gave it.
-func (a *applier) restore(r io.Reader) error {
-	index, term, err := readPosition(r)
-	if err != nil {
-		return err
-	}
+func (a *applier) restore(r io.Reader, index, term uint64) error {
 	s, err := fsm.ReadSnapshot(r)
 	if err != nil {
 		return err
@@ -375,7 +371,23 @@ func (f raftFSM) ApplyBatch(logs []*raft.Log) []any {
 // Restore implements [raft.FSM].
 func (f raftFSM) Restore(r io.ReadCloser) error {
 	defer closeQuietly(r)
-	return f.restore(r)
+	index, term, err := readPosition(r)
+	if err != nil {
+		return err
+	}
+	if f.logs == nil {
+		return f.restore(r, index, term)
+	}
+
+	if index < f.logs.currentFloor().index { // the next start takes the snapshot with the newer term
+		f.logs.observer.lostPlace(errOlderSnapshot)
+		return errOlderSnapshot
+	}
+	if err := f.restore(r, index, term); err != nil {
+		return err
+	}
+	f.logs.raiseFloor(logEnd{term: term, index: index}, f.spans.get())
+	return nil
 }
 
 // Snapshot implements [raft.FSM]. It fails while the node has stopped applying,

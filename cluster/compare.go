@@ -63,29 +63,8 @@ type history struct {
 	spans *termSpans
 }
 
-// has reports whether the log holds an entry of a term at an index.
-func (h history) has(index, term uint64) bool {
-	var l raft.Log
-	return h.logs.GetLog(index, &l) == nil && l.Term == term
-}
-
-// reliableFrom returns the first index at which the log is this node's history. Below a snapshot that a leader has
-// sent, it may still hold entries that were never committed.
-func (h history) reliableFrom() (uint64, error) {
-	list, err := h.logs.snaps.List()
-	if err != nil || len(list) == 0 || h.has(list[0].Index, list[0].Term) {
-		return 0, err
-	}
-	return list[0].Index + 1, nil
-}
-
 // find looks entries up in a history that ends at index last.
-func (h history) find(entries []entryID, last uint64) ([]finding, error) {
-	reliable, err := h.reliableFrom()
-	if err != nil {
-		return nil, err
-	}
-
+func (h history) find(entries []entryID, last uint64) []finding {
 	spans := h.spans.get()
 	found := make([]finding, len(entries))
 	for k, e := range entries {
@@ -93,13 +72,13 @@ func (h history) find(entries []entryID, last uint64) ([]finding, error) {
 		switch {
 		case e.Index > last:
 			found[k] = entryMissing
-		case e.Index < reliable || h.logs.GetLog(e.Index, &l) != nil:
+		case h.logs.GetLog(e.Index, &l) != nil:
 			found[k] = findInSpans(spans, e)
 		default:
 			found[k] = compareEntry(&l, e, spans)
 		}
 	}
-	return found, nil
+	return found
 }
 
 // compareEntry compares an entry of the log with another node's at the same index.
@@ -171,10 +150,7 @@ func (g *forkGuard) serveCompare(ctx context.Context, req comparison) ([]finding
 	if err != nil {
 		return nil, err
 	}
-	found, err := g.history().find(req.Entries, max(last, g.raft.status().last))
-	if err != nil {
-		return nil, err
-	}
+	found := g.history().find(req.Entries, max(last, g.raft.status().last))
 	if !leads() {
 		return nil, peer.ErrNotLeader
 	}

@@ -365,7 +365,8 @@ func (c *consensus) shortenLog(index uint64) {
 				c.log.Info("cannot take a Raft snapshot yet", "error", err)
 				continue
 			}
-			if covered, err := c.files.logs.covered(); err == nil && covered >= index {
+			if newest, err := c.files.logs.newestSnapshot(); err == nil && newest.index >= index {
+				c.files.logs.raiseFloor(newest, c.replica.spans.get()) // the entries may be why the state had to heal
 				return
 			}
 		}

@@ -39,10 +39,14 @@ func checkStores(s *Stores) (err error) {
 			err = fmt.Errorf("read failed: %v", p)
 		}
 	}()
-	covered, damaged, err := wholeSnapshot(s.Snapshots)
+	whole, damaged, err := wholeSnapshot(s.Snapshots)
 	if err != nil {
 		return err
 	}
+	if err := dropConflictingTail(s.Log, whole); err != nil {
+		return err
+	}
+	covered := whole.index
 	newest := covered
 	if len(damaged) > 0 {
 		newest = slices.Max(slices.Collect(maps.Values(damaged)))
@@ -70,7 +74,7 @@ func checkStores(s *Stores) (err error) {
 		case errors.Is(err, raft.ErrLogNotFound) && index <= covered:
 			index = covered // Raft leaves such a gap when it installs a snapshot
 			continue
-		case err == nil && l.Term < term:
+		case err == nil && l.Term < term && index != covered+1: // the entry before may be one that the snapshot has replaced
 			err = fmt.Errorf("term %d follows term %d", l.Term, term)
 		}
 		if err != nil && index <= covered { // it is there for slow followers only
@@ -135,22 +139,22 @@ func (s olderSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	}), err
 }
 
-// wholeSnapshot returns the index of the newest intact snapshot, 0 for none, and
+// wholeSnapshot returns the last entry of the newest intact snapshot, zero for none, and
 // the indexes of the newer ones by their IDs.
-func wholeSnapshot(snaps raft.SnapshotStore) (whole uint64, damaged map[string]uint64, err error) {
+func wholeSnapshot(snaps raft.SnapshotStore) (whole logEnd, damaged map[string]uint64, err error) {
 	list, err := snaps.List()
 	if err != nil {
-		return 0, nil, err
+		return logEnd{}, nil, err
 	}
 
 	damaged = map[string]uint64{}
 	for _, meta := range list { // newest first
 		if isIntact(snaps, meta) {
-			return meta.Index, damaged, nil
+			return logEnd{term: meta.Term, index: meta.Index}, damaged, nil
 		}
 		damaged[meta.ID] = meta.Index
 	}
-	return 0, damaged, nil
+	return logEnd{}, damaged, nil
 }
 
 // isIntact reports whether a snapshot's position agrees with its ID, and its content with its checksum.

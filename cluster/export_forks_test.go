@@ -28,11 +28,7 @@ func DeniesOwnHistory(t *testing.T, entries ...fsm.Entry) (byState, byLog bool) 
 	}
 
 	denies := func(h history, asked []entryID) bool {
-		found, err := h.find(asked, last)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return slices.ContainsFunc(found, finding.isLost)
+		return slices.ContainsFunc(h.find(asked, last), finding.isLost)
 	}
 	return denies(withLog, withoutLog.newest(a.State(), last)), denies(withoutLog, withLog.commands(1, last, 0, maxCompared))
 }

@@ -363,7 +363,7 @@ func (c *Cluster) InstallSnapshot(s *fsm.State) error {
 	if err := writePositioned(&b, s); err != nil {
 		return err
 	}
-	return c.applier.restore(&b)
+	return raftFSM{applier: c.applier}.Restore(io.NopCloser(&b))
 }
 
 // Dropouts finds the followers that fall silent and return.

@@ -269,8 +269,7 @@ func (g *forkGuard) keptFork() []entryID {
 		return nil
 	}
 
-	found, err := g.history().find(fork, g.raft.status().last)
-	if err == nil && found[0] != entryPresent {
+	if g.history().find(fork, g.raft.status().last)[0] != entryPresent {
 		return nil
 	}
 	return fork
@@ -426,7 +425,7 @@ func (g *forkGuard) beforeReplacing(from, to uint64, isInSnapshot bool) error {
 	}
 
 	leader, _ := g.raft.leader()
-	wereApplied := g.history().has(state.Index(), state.Term()) // a state from another node passes over the log
+	wereApplied := g.files.logs.has(state.Index(), state.Term()) // a state from another node passes over the log
 	if wereApplied && !g.isSaved() {
 		loss := g.history().lossFrom(from, to, state)
 		loss.IsCommitted = true

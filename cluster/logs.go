@@ -19,6 +19,7 @@ import (
 // logStore wraps the real log store. It
 //
 //   - refuses entries that were damaged on their way;
+//   - hides the entries that may conflict with a snapshot; see [logFloor];
 //   - measures how long appends take;
 //   - keeps the newest entries in memory for replication. The cache is limited
 //     in bytes. raft.LogCache counts entries, whose size varies a thousandfold
@@ -48,7 +49,11 @@ type logStore struct {
 	// see fromOutside.
 	failing atomic.Bool
 
+	// hidesNothing plants the bug that the floor prevents, for tests.
+	hidesNothing bool
+
 	mu    sync.RWMutex
+	floor logFloor
 	cut   bool // entries were deleted, and their replacements are not there yet
 	ring  [maxCachedLogs]*raft.Log
 	bytes int
@@ -72,39 +77,19 @@ func newLogStore(store raft.LogStore, snaps raft.SnapshotStore, o logObserver) *
 	return &logStore{LogStore: store, snaps: snaps, observer: o}
 }
 
-// covered returns the index up to which the newest snapshot replaces the log.
-func (s *logStore) covered() (uint64, error) {
+// newestSnapshot returns the last entry of the newest snapshot, or zero if there is none.
+func (s *logStore) newestSnapshot() (logEnd, error) {
 	list, err := s.snaps.List()
 	if err != nil || len(list) == 0 {
-		return 0, err
+		return logEnd{}, err
 	}
-	return list[0].Index, nil // newest first
+	return logEnd{term: list[0].Term, index: list[0].Index}, nil // newest first
 }
 
-// followSnapshot removes the previous entry from an append that follows the newest snapshot, if the log reaches that far
-// but lacks the entry. hashicorp/raft looks only in the log, so it would refuse the append and get the snapshot again, for
-// ever (its issue 697). It still replaces the entries that conflict with the appended ones.
-func (s *logStore) followSnapshot(command any, applied uint64) any {
-	req, isAppend := command.(*raft.AppendEntriesRequest)
-	if !isAppend || req.PrevLogEntry == 0 || req.PrevLogEntry > applied { // a snapshot is stored before it is applied
-		return command
-	}
-
-	var previous raft.Log
-	if s.GetLog(req.PrevLogEntry, &previous) == nil && previous.Term == req.PrevLogTerm {
-		return command
-	}
-	if last, err := s.LastIndex(); err != nil || last < req.PrevLogEntry {
-		return command
-	}
-	list, err := s.snaps.List()
-	if err != nil || len(list) == 0 || list[0].Index != req.PrevLogEntry || list[0].Term != req.PrevLogTerm {
-		return command
-	}
-
-	proven := *req
-	proven.PrevLogEntry, proven.PrevLogTerm = 0, 0
-	return &proven
+// covered returns the index up to which the newest snapshot replaces the log.
+func (s *logStore) covered() (uint64, error) {
+	newest, err := s.newestSnapshot()
+	return newest.index, err
 }
 
 // StoreLog implements [raft.LogStore].
@@ -142,6 +127,9 @@ func (s *logStore) store(logs []*raft.Log) error {
 		}
 	}
 	if err := s.follows(logs[0].Index); err != nil {
+		return err
+	}
+	if err := s.dropHidden(); err != nil {
 		return err
 	}
 	s.arrived.Store(logs[len(logs)-1].Index)
@@ -211,13 +199,15 @@ func (s *logStore) reset() {
 	s.bytes, s.low, s.high = 0, 0, 0
 }
 
-// GetLog implements [raft.LogStore]. It does not return a damaged entry that a
-// snapshot covers: no node needs it, and a follower that lacks it gets the
-// snapshot.
+// GetLog implements [raft.LogStore]. It returns no entry up to the floor, and no damaged one that a
+// snapshot covers: no node needs it, and a follower that lacks it gets the snapshot.
 func (s *logStore) GetLog(index uint64, out *raft.Log) error {
 	s.mu.RLock()
-	l := s.ring[index%maxCachedLogs]
+	l, floor := s.ring[index%maxCachedLogs], s.floor.index
 	s.mu.RUnlock()
+	if index <= floor {
+		return raft.ErrLogNotFound
+	}
 	if l != nil && l.Index == index {
 		*out = *l
 		return nil
@@ -235,7 +225,7 @@ func (s *logStore) GetLog(index uint64, out *raft.Log) error {
 // appends new ones, and deletes new entries between appends.
 func (s *logStore) DeleteRange(from, to uint64) error {
 	last, err := s.LastIndex()
-	if err != nil {
+	if err != nil || last == 0 {
 		return err
 	}
 	if to >= last {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // ErrRestart is the reason of a node that stops in order to be started again in
@@ -110,6 +111,7 @@ func (f *raftFiles) chooseRole(remembered func() uint64) error {
 		f.self.on(logComplete)
 	}
 	f.logs = newLogStore(f.Log, snapshotStore{f.Snapshots}, f)
+	f.logs.hidesNothing = f.cfg.Omit.Has(safeguard.LogFloor)
 	return nil
 }
 

@@ -40,8 +40,6 @@ type Storage interface {
 // Stores are the three stores of Raft. Close is called once, after Raft has
 // stopped.
 type Stores struct {
-	// Log must drop its entries when an append leaves a gap after them, as after a snapshot was installed.
-	// They may be a former leader's uncommitted ones, and Raft would send them to other nodes.
 	Log       raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore

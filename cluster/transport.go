@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // raftStream is the stream layer of Raft's transport. Its streams run over the
@@ -238,11 +239,25 @@ func refuse(rpc raft.RPC, err error) {
 
 // receive gives another node's message to Raft, as Raft has to see it.
 func (t *raftTransport) receive(rpc raft.RPC) {
+	logs := t.forks.files.logs
+	if req, is := rpc.Command.(*raft.InstallSnapshotRequest); is && req.Term >= t.raft.status().term && logs.holdsSnapshot(req) {
+		t.acknowledgeSnapshot(rpc, req.Term)
+		return
+	}
+
 	rpc = t.observe(rpc)
 	rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
-	rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
-	rpc.Command = t.forks.files.logs.followSnapshot(rpc.Command, t.node.replica.ownPosition())
+	if !t.node.cfg.Omit.Has(safeguard.BoundCommit) {
+		rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
+	}
+	rpc.Command = logs.followSnapshot(rpc.Command, t.node.replica.ownPosition()) // last, because it removes the previous entry
 	t.deliver(rpc)
+}
+
+// acknowledgeSnapshot tells a leader, in Raft's place, that this node has what its snapshot holds.
+func (t *raftTransport) acknowledgeSnapshot(rpc raft.RPC, term uint64) {
+	_, err := io.Copy(io.Discard, rpc.Reader)
+	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: header(t.node.cfg.Name), Term: term, Success: err == nil}, err)
 }
 
 // deliver gives a message to Raft's main loop, unless the transport closes first.

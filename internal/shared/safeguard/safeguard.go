@@ -13,6 +13,10 @@ const (
 	SaveLostLog
 	// SaveLostKeys tells the store of those losses, so that it saves its replicas.
 	SaveLostKeys
+	// LogFloor hides the entries of Raft's log that may conflict with a snapshot.
+	LogFloor
+	// BoundCommit keeps a follower from committing entries that an append has not proven.
+	BoundCommit
 )
 
 // Has reports whether the set includes a check.
