@@ -99,31 +99,58 @@ func (h *healer) compareDigests(ctx context.Context) {
 		return
 	}
 	h.met.mismatches.Inc()
-	h.judge(s.Index(), mine, voices, heard)
+	h.judge(s.Index(), mine, voices)
 }
 
 // judge starts healing if the majority has another digest than this node, and otherwise sets
-// the alarm. A majority needs at least three answers. voices lists the nodes by digest.
-func (h *healer) judge(index, mine uint64, voices map[uint64][]string, heard int) {
-	for digest, names := range voices {
-		if heard < 3 || len(names)*2 <= heard {
-			continue
-		}
-		if digest != mine {
-			h.log.Error("this node's state has diverged from the majority's; it stops serving until it has resynced", "index", index, "majority", strings.Join(names, ","))
-			h.applier.diverged(names)
-			return
-		}
+// the alarm. voices lists the nodes by digest.
+func (h *healer) judge(index, mine uint64, voices map[uint64][]string) {
+	digest, isDecided := majorityDigest(voices, h.raft.servers().voters())
+	switch {
+	case !isDecided:
+		h.setAlarm("node states have diverged, and there is no majority to decide which is correct")
+	case digest != mine:
+		names := voices[digest]
+		h.log.Error("this node's state has diverged from the majority's; it stops serving until it has resynced", "index", index, "majority", strings.Join(names, ","))
+		h.applier.diverged(names)
+	default:
 		var wrong []string
-		for d, n := range voices {
+		for d, names := range voices {
 			if d != mine {
-				wrong = append(wrong, n...)
+				wrong = append(wrong, names...)
 			}
 		}
 		h.setAlarm("the state of node " + strings.Join(wrong, ", ") + " differs from the majority's")
-		return
 	}
-	h.setAlarm("node states have diverged, and there is no majority to decide which is correct")
+}
+
+// majorityDigest returns the digest that counts as correct, if there is one. The voters decide, because each committed
+// entry is on a majority of them. Non-voters only break a tie, and no node decides alone.
+func majorityDigest(voices map[uint64][]string, voters []string) (digest uint64, isDecided bool) {
+	votes := map[uint64]int{}
+	heard, heardVoters := 0, 0
+	for digest, names := range voices {
+		for _, name := range names {
+			heard++
+			if slices.Contains(voters, name) {
+				votes[digest]++
+				heardVoters++
+			}
+		}
+	}
+
+	for digest, names := range voices {
+		switch {
+		case len(names) < 2:
+		case 2*votes[digest] > len(voters):
+			return digest, true
+		case heardVoters >= 3 && 2*votes[digest] > heardVoters:
+			return digest, true
+		case 2*votes[digest] == len(voters) && 2*len(names) > heard:
+			return digest, true
+		}
+	}
+	return 0, false
 }
 
 // voice is one node's digest at the index of the comparison.
@@ -143,14 +170,24 @@ func (h *healer) askDigest(ctx context.Context, node string, index uint64) voice
 	return voice{node, binary.BigEndian.Uint64(resp), true}
 }
 
-// digestPeers returns the nodes to compare with: some live members, in random order.
+// digestPeers returns the nodes to compare with: all live voters and then some other live members, each in random order.
 func (h *healer) digestPeers() []string {
-	list := slices.DeleteFunc(h.raft.servers().names(), func(name string) bool {
+	servers := h.raft.servers()
+	names := servers.names()
+	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+
+	var voters, others []string
+	for _, name := range names {
 		row, known := h.dir.get(name)
-		return !known || !h.isAlive(row)
-	})
-	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-	return list[:min(len(list), maxDigestPeers)]
+		switch {
+		case !known || !h.isAlive(row):
+		case servers.isVoter(name):
+			voters = append(voters, name)
+		default:
+			others = append(others, name)
+		}
+	}
+	return slices.Concat(voters, others)[:max(len(voters), min(len(voters)+len(others), maxDigestPeers))]
 }
 
 // serveDigest returns this node's digest at an index, or nothing.
