@@ -29,7 +29,7 @@ const (
 
 // Transport is the connection or stream beneath an outlet.
 type Transport interface {
-	// Write has a deadline. It is not called concurrently.
+	// Write has a deadline. It is not called concurrently. After any other error, all later writes fail, and the client's side ends.
 	Write(b []byte) (int, error)
 	// Abort ends reads and writes. Any goroutine may call it.
 	Abort()
@@ -174,15 +174,18 @@ func (o *Outlet) setCost(cost int) {
 	}
 }
 
-// write empties the queue. After an error it discards the rest.
+// write empties the queue. After an error it discards the rest. A broken connection does not close the outlet: its reader
+// does that, once it has passed on the messages that had arrived.
 func (o *Outlet) write(to Transport) {
 	var err error
 	for b := o.take(); b != nil; b = o.take() {
 		if err != nil {
 			continue
 		}
-		if _, err = to.Write(b); err != nil {
-			o.Close(reasonOf(err))
+
+		_, err = to.Write(b)
+		if isTimeout(err) {
+			o.Close(durablekeys.TooSlow)
 			o.abort()
 		}
 	}
@@ -221,12 +224,4 @@ func join(items []item, size int) []byte {
 		b = append(b, i.b...)
 	}
 	return b
-}
-
-// reasonOf returns the reason for an error of a write.
-func reasonOf(err error) durablekeys.Reason {
-	if isTimeout(err) {
-		return durablekeys.TooSlow
-	}
-	return durablekeys.ByClient
 }

@@ -36,15 +36,18 @@ type served struct {
 	ended  chan durablekeys.Reason
 }
 
+func handshake(t *testing.T) *http1.Request {
+	var req http1.Request
+	const head = "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+	if _, err := http1.ParseRequest([]byte(head), &req); err != nil {
+		t.Fatal(err)
+	}
+	return &req
+}
+
 // withWebSocket checks that the outlet gives back all that it has charged.
 func withWebSocket(t *testing.T, test func(*served)) {
 	synctest.Test(t, func(t *testing.T) {
-		var req http1.Request
-		const head = "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
-		if _, err := http1.ParseRequest([]byte(head), &req); err != nil {
-			t.Fatal(err)
-		}
-
 		client, server := net.Pipe()
 		defer client.Close()
 		s := &served{t: t, client: client, ended: make(chan durablekeys.Reason, 1)}
@@ -53,7 +56,7 @@ func withWebSocket(t *testing.T, test func(*served)) {
 		s.budget.Open(&claim, pipe{server}, budget.Owner{})
 
 		var err error
-		if s.WebSocket, err = outlet.NewWebSocket(&req, pipe{server}, &claim); err != nil {
+		if s.WebSocket, err = outlet.NewWebSocket(handshake(t), pipe{server}, &claim); err != nil {
 			t.Fatal(err)
 		}
 		go func() {

@@ -85,51 +85,66 @@ func NewWebSocket(req *http1.Request, socket Socket, claim *budget.Claim) (*WebS
 }
 
 // Serve passes each frame to take, which returns "" or else a reason to close. It returns once the connection has ended.
-// Nothing is read meanwhile, so a client cannot send faster than its frames take effect.
+// Nothing is read meanwhile, so a client cannot send faster than its frames take effect. A client's end is read after all
+// that it has sent, so each whole message before that is passed.
 func (w *WebSocket) Serve(take func(durablekeys.Frame) durablekeys.Reason) {
 	defer func() { _ = w.conn.CloseNow() }() // which only frees the library's state
 
 	for {
 		kind, message, err := w.conn.Reader(context.Background())
-		if err != nil {
-			return
+		if err == nil {
+			err = w.pass(message, kind == websocket.MessageBinary, take)
 		}
 
-		why := w.pass(message, kind == websocket.MessageBinary, take)
-		if why != "" {
-			w.Close(why)
-		}
-		if why == durablekeys.ByClient {
+		switch {
+		case errors.Is(err, errConnectionEnded):
 			return
-		}
-		if why != "" { // the client's close frame follows the rest
-			_, _ = io.Copy(io.Discard, message)
+		case err != nil: // the library sends no close frame for some violations, such as a frame without a mask
+			w.closeAsClient(encodeClose(websocket.StatusProtocolError, ""))
+			return
 		}
 	}
 }
 
-// pass reads a message, and has it taken unless the outlet is closed.
-func (w *WebSocket) pass(message io.Reader, isBinary bool, take func(durablekeys.Frame) durablekeys.Reason) durablekeys.Reason {
+// pass reads a message, and has it taken if it is whole and the outlet is open. It closes the outlet if the message is refused.
+func (w *WebSocket) pass(message io.Reader, isBinary bool, take func(durablekeys.Frame) durablekeys.Reason) error {
 	charged := chargedReader{Reader: io.LimitReader(message, durablekeys.MaxFrame+1), claim: w.claim}
-	defer charged.giveBack()
-
 	data, err := io.ReadAll(&charged)
+
+	var why durablekeys.Reason
 	switch {
 	case errors.Is(err, errOverloaded):
-		return durablekeys.FrameFailed
+		why = durablekeys.FrameFailed
 	case err != nil:
-		return durablekeys.ByClient
 	case len(data) > durablekeys.MaxFrame:
-		return durablekeys.LargeFrame
+		why = durablekeys.LargeFrame
 	case !isBinary && !utf8.Valid(data):
-		return durablekeys.InvalidFrame
-	case w.HasLeft():
-		return ""
+		why = durablekeys.InvalidFrame
+	case !w.HasLeft():
+		why = take(durablekeys.Frame{Data: data, IsBinary: isBinary})
 	}
-	return take(durablekeys.Frame{Data: data, IsBinary: isBinary})
+	charged.giveBack()
+	if why == "" {
+		return err
+	}
+
+	w.Close(why)
+	_, err = io.Copy(io.Discard, message) // the client's close frame follows the rest
+	return err
 }
 
-var errOverloaded = errors.New("the node is at its capacity for traffic")
+// closeAsClient closes the outlet for what its client has sent, with a close frame of any status.
+func (o *Outlet) closeAsClient(frame []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.closeWith(durablekeys.ByClient, frame)
+}
+
+var (
+	errOverloaded = errors.New("the node is at its capacity for traffic")
+	// errConnectionEnded replaces each error of the socket. The library would report [io.EOF] as the end of a message that it has cut.
+	errConnectionEnded = errors.New("the connection has ended")
+)
 
 // chargedReader charges a claim for what it reads.
 type chargedReader struct {
@@ -170,6 +185,10 @@ func (webSocketProtocol) closing(why durablekeys.Reason) []byte {
 	if !isKnown {
 		code = websocket.StatusTryAgainLater
 	}
+	return encodeClose(code, why)
+}
+
+func encodeClose(code websocket.StatusCode, why durablekeys.Reason) []byte {
 	return encodeFrame(closeFrame, append(binary.BigEndian.AppendUint16(nil, uint16(code)), why...))
 }
 
@@ -222,21 +241,26 @@ func (c *libraryConn) Read(b []byte) (int, error) {
 	n, err := c.socket.ReadWithin(b, KeepAlive)
 	if n == 0 && isTimeout(err) {
 		c.outlet.SendRaw(ping)
-		return c.socket.ReadWithin(b, KeepAlive)
+		n, err = c.socket.ReadWithin(b, KeepAlive)
 	}
-	return n, err
+
+	if err != nil {
+		return n, errConnectionEnded
+	}
+	return n, nil
 }
 
 // Write implements [net.Conn]. The library writes only pongs, and the frames with which it answers a closing or a violation.
 func (c *libraryConn) Write(b []byte) (int, error) {
-	if b[0] != closeFrame {
+	const reasonAt = 4 // after the header and the status
+	switch {
+	case b[0] != closeFrame:
 		c.outlet.SendRaw(slices.Clone(b))
-		return len(b), nil
+	case len(b) > reasonAt && bytes.Contains(b[reasonAt:], []byte("\uFFFD")): // the library's echo of a reason that is not UTF-8
+		c.outlet.closeAsClient(encodeClose(websocket.StatusInvalidFramePayloadData, ""))
+	default:
+		c.outlet.closeAsClient(slices.Clone(b))
 	}
-
-	c.outlet.mu.Lock()
-	defer c.outlet.mu.Unlock()
-	c.outlet.closeWith(durablekeys.ByClient, slices.Clone(b))
 	return len(b), nil
 }
 
