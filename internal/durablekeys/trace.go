@@ -1,6 +1,9 @@
 package durablekeys
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // TraceHeader is the header of W3C Trace Context that Paceline passes on (ADR 140).
 const TraceHeader = "traceparent"
@@ -70,4 +73,41 @@ func (t Trace) ID() string {
 		return ""
 	}
 	return string(t[3:35])
+}
+
+// TraceStateHeader is the header in which vendors add to a [Trace]. It reaches only the turn of the client's request.
+const TraceStateHeader = "tracestate"
+
+// TraceState is a value of [TraceStateHeader] that any web server accepts, or "" for none. Only [ParseTraceState] makes one.
+type TraceState string
+
+// W3C Trace Context has a state of up to maxTraceState bytes passed on. A longer one first loses its members above longTraceMember.
+const (
+	maxTraceState   = 512
+	longTraceMember = 128
+)
+
+// ParseTraceState joins a request's values of [TraceStateHeader], and drops whole members of a state that is too long.
+// It returns "" if a member is not printable ASCII.
+func ParseTraceState(values ...string) TraceState {
+	var members []string
+	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {
+		member = strings.Trim(member, " \t")
+		if strings.ContainsFunc(member, func(c rune) bool { return c < ' ' || c > '~' }) {
+			return ""
+		}
+		if member != "" {
+			members = append(members, member)
+		}
+	}
+
+	state := strings.Join(members, ",")
+	if len(state) > maxTraceState {
+		members = slices.DeleteFunc(members, func(member string) bool { return len(member) > longTraceMember })
+		state = strings.Join(members, ",")
+	}
+	if len(state) > maxTraceState {
+		state = state[:strings.LastIndexByte(state[:maxTraceState+1], ',')]
+	}
+	return TraceState(state)
 }

@@ -50,3 +50,26 @@ func TestParseTrace(t *testing.T) {
 		t.Errorf("the ID is %q", id)
 	}
 }
+
+func TestParseTraceState(t *testing.T) {
+	member := func(size int) string { return "k=" + strings.Repeat("v", size-2) }
+	four := strings.Join([]string{member(128), member(127), member(127), member(127)}, ",")
+
+	for name, c := range map[string]struct {
+		values []string
+		want   string
+	}{
+		"none":                    {nil, ""},
+		"several headers":         {[]string{"ot=th:8,a=1", "", "b=2"}, "ot=th:8,a=1,b=2"},
+		"white space":             {[]string{"a=1 \t, ,b@c=x y"}, "a=1,b@c=x y"},
+		"a line break":            {[]string{"a=1\r\nHost: b"}, ""},
+		"no ASCII":                {[]string{"a=1,b=é"}, ""},
+		"a long member that fits": {[]string{member(512)}, member(512)},
+		"long members go first":   {[]string{member(509), "a=1"}, "a=1"},
+		"then the last ones":      {[]string{four, "a=1"}, four},
+	} {
+		if got := durablekeys.ParseTraceState(c.values...); string(got) != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -115,6 +115,8 @@ type Run struct {
 	JSON  []byte
 	ID    string
 	Trace Trace
+	// TraceState is "" unless the turn is that of a request or an opening with a trace.
+	TraceState TraceState
 	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
 	Kind     string
 	Delivery *Delivery

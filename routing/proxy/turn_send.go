@@ -38,11 +38,14 @@ func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 
 // turnHead returns the head of a turn's request, without the fields of its shard.
 func (t *target) turnHead(run *durablekeys.Run) []byte {
-	head := append(make([]byte, 0, 160+2*len(run.Trace)), "POST / HTTP/1.1\r\n"...)
+	head := append(make([]byte, 0, 160+2*len(run.Trace)+2*len(run.TraceState)), "POST / HTTP/1.1\r\n"...)
 	head = http1.AppendField(head, "Host", t.ownHostFor(run.Key))
 	head = append(append(append(head, "User-Agent: paceline-"...), cmp.Or(run.Kind, "turn")...), "\r\n"...)
 	if run.Trace != "" {
 		head = http1.AppendField(head, durablekeys.TraceHeader, run.Trace)
+	}
+	if run.TraceState != "" {
+		head = http1.AppendField(head, durablekeys.TraceStateHeader, run.TraceState)
 	}
 	head = http1.AppendField(head, "Content-Type", "application/json")
 	head = header.AppendNumber(head, "Content-Length", uint64(len(run.JSON)))

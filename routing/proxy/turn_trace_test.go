@@ -79,3 +79,18 @@ func TestARunHasItsTraceInHTTP(t *testing.T) {
 		log.wantIDs(t, trace.ID(), "m1")
 	}
 }
+
+func TestARunHasItsTraceStateInHTTP(t *testing.T) {
+	got := make(chan []string, 1)
+	f, _ := newLoggedFleet(t, func(_ http.ResponseWriter, r *http.Request) { got <- r.Header.Values("Tracestate") })
+	f.giveTo("n")
+
+	for state, want := range map[durablekeys.TraceState][]string{"a=1,b=2": {"a=1,b=2"}, "": nil} {
+		must(t, f.p.SendTurn(t.Context(), &durablekeys.Run{
+			Group: "web", Key: "a", JSON: []byte("{}"), Trace: traceparent, TraceState: state, Accept: func([]byte) (int, error) { return 200, nil },
+		}))
+		if headers := <-got; !slices.Equal(headers, want) {
+			t.Errorf("the program has got %q, want %q", headers, want)
+		}
+	}
+}

@@ -125,9 +125,13 @@ func (r *Request) OnlyReads() bool { return r.method == "GET" || r.method == "HE
 // IsOperators reports whether the request comes from `paceline durable send`.
 func (r *Request) IsOperators() bool { return r.isOperator }
 
-// Trace returns the client's trace.
-func (r *Request) Trace() durablekeys.Trace {
-	return durablekeys.ParseTrace(r.values(durablekeys.TraceHeader)...)
+// Trace returns the client's trace, and its state. Without a trace there is no state.
+func (r *Request) Trace() (durablekeys.Trace, durablekeys.TraceState) {
+	trace := durablekeys.ParseTrace(r.values(durablekeys.TraceHeader)...)
+	if trace == "" {
+		return "", ""
+	}
+	return trace, durablekeys.ParseTraceState(r.values(durablekeys.TraceStateHeader)...)
 }
 
 // Fields returns the members of the turn that describe the request.

@@ -75,7 +75,8 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 		return nil, err
 	}
 
-	r.fields, r.trace = parsed.Fields(), parsed.Trace()
+	r.fields = parsed.Fields()
+	r.trace, r.traceState = parsed.Trace()
 	switch level := c.cluster.State().Level(); {
 	case parsed.OnlyReads():
 		r.id = randomID()

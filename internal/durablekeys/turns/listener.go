@@ -45,7 +45,8 @@ func (c *Client) Open(ctx context.Context, group, key string, head []byte, clien
 	}
 
 	defer c.giveOwnReceipt(r)()
-	r.listener, r.fields, r.trace = r.id, parsed.OpenFields(r.id), parsed.Trace()
+	r.listener, r.fields = r.id, parsed.OpenFields(r.id)
+	r.trace, r.traceState = parsed.Trace()
 	a := c.send(ctx, r, client)
 	switch {
 	case a.err != nil || !turnjson.IsSuccess(a.response):

@@ -98,7 +98,8 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
-	t.mayOmitReceipt, t.call, t.trace = q.mayOmitReceipt, q.ticket, q.trace
+	t.mayOmitReceipt, t.call = q.mayOmitReceipt, q.ticket
+	t.trace, t.traceState = q.trace, q.traceState
 	defer t.stopWaiting()
 	if q.receipt.Name != "" {
 		t.Cause = &q.receipt

@@ -147,3 +147,23 @@ func TestAFullStoreDrainsTracedMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestATraceStateReachesOnlyItsClientsTurn(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.post("a", send("b", "1"), traceHeader, "TraceState: a=1", "tracestate: b=2")
+		w.post("untraced", "{}", "tracestate: a=1")
+		head := "GET /room HTTP/1.1\r\n" + traceHeader + "\r\ntracestate: c=3\r\n\r\n"
+		_, _, _ = w.nodes[w.follower("room")].client.Open(t.Context(), group, "room", []byte(head), nil)
+		pass(5 * time.Second)
+
+		w.want(string(w.runsOf("a", "request")[0].TraceState), "a=1,b=2")
+		w.want(string(w.runsOf("b", "message")[0].TraceState), "")
+		w.want(string(w.runsOf("untraced", "request")[0].TraceState), "")
+
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !slices.ContainsFunc(w.runs, func(run turn) bool { return run.Kind == "open" && run.TraceState == "c=3" }) {
+			t.Error("the opening has lost its state")
+		}
+	})
+}

@@ -24,6 +24,8 @@ type turn struct {
 	group string
 	id    string
 	trace durablekeys.Trace
+	// traceState is never stored.
+	traceState durablekeys.TraceState
 	// ticket has the key; nil for a turn that only reads.
 	ticket *scheduler.Ticket
 	// arrived is when it began to wait for the key.
@@ -204,7 +206,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 
 	var reply *turnjson.Reply
 	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Needs: t.needs}
-	run.ID, run.Trace = t.id, t.trace
+	run.ID, run.Trace, run.TraceState = t.id, t.trace, t.traceState
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
 			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitListeners(run.Handles, t.name(), t.listener),

@@ -34,6 +34,8 @@ type request struct {
 	startBy time.Time
 	fields  []byte // see turnjson.Request.Fields
 	trace   durablekeys.Trace
+	// traceState ends the call if there is one. Release 0.8.0 ignores it.
+	traceState durablekeys.TraceState
 	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
 	mayOmitReceipt bool
 	// ticket is random but never 0, and names this copy in its key's queue. A client's repeat has the same id.
@@ -79,13 +81,17 @@ func readTrace(in *replica.Reader) durablekeys.Trace { return durablekeys.ParseT
 func readTime(in *replica.Reader) time.Time { return time.UnixMilli(int64(in.Uint())) }
 
 func (r *request) encode() []byte {
-	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)+len(r.trace)), callsRequest)
+	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)+len(r.trace)+len(r.traceState)), callsRequest)
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
 	b = replica.AppendText(b, r.fields)
 	b = appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
 	b = appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
-	return appendTexts(b, string(r.trace))
+	b = appendTexts(b, string(r.trace))
+	if r.traceState != "" {
+		b = appendTexts(b, string(r.traceState))
+	}
+	return b
 }
 
 func (r *request) encodeWithdrawal() []byte {
@@ -102,6 +108,9 @@ func readRequest(in *replica.Reader) *request {
 		r.deadline = readTime(in)
 		r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
 		r.trace = readTrace(in)
+	}
+	if len(in.B) > 0 {
+		r.traceState = durablekeys.ParseTraceState(readText(in))
 	}
 	return r
 }

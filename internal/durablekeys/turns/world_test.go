@@ -185,8 +185,9 @@ type turn struct {
 	Attempt           int
 	Result            json.RawMessage
 
-	// Trace comes beside the JSON.
-	Trace durablekeys.Trace `json:"-"`
+	// Trace and TraceState come beside the JSON.
+	Trace      durablekeys.Trace      `json:"-"`
+	TraceState durablekeys.TraceState `json:"-"`
 }
 
 // state counts a key's requests and alarms, and has the bodies of its messages.
@@ -215,7 +216,7 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 	if run.ID != t.ID {
 		w.t.Errorf("the run of the turn %s has the ID %q", run.JSON, run.ID)
 	}
-	t.Trace = run.Trace
+	t.Trace, t.TraceState = run.Trace, run.TraceState
 	run.Handles = w.handlesOf(run.Key)
 	run.Instance.Store(new("i1"))
 	if run.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {
