@@ -75,7 +75,7 @@ has "$(paceline durable cancel story lobby 2>&1)" '*no alarm*durable cancel-task
 kill $listener
 shows '(client) → 200; no change'
 for _ in $(seq 900); do # a turn is shown before it is counted
-	[[ $(curl -s localhost:7700/metrics) == *'kind="close",result='* ]] && break
+	[[ $(curl -s localhost:7700/metrics) == *'kind="close",result="committed"} 1'* ]] && break
 	sleep 0.1
 done
 has "$(curl -s localhost:7700/metrics)" '*paceline_listeners_closed_total{group="story",reason="client"} 1*kind="close",result="committed"} 1*'

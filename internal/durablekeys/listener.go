@@ -51,6 +51,9 @@ const (
 	Lost Reason = "lost"
 )
 
+// Reasons has all of them.
+var Reasons = []Reason{ByClient, ByProgram, FrameFailed, InvalidFrame, LargeFrame, RateLimited, TooSlow, NodeStopping, Restricted, NoListeners, Gap, Lost}
+
 // Frame is one message of a WebSocket, or one event.
 type Frame struct {
 	Data     []byte `json:"data"`

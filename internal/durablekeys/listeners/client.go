@@ -3,6 +3,7 @@ package listeners
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,14 +38,25 @@ func NewClient(cluster scheduler.Cluster, taker *turns.Client) *Client {
 	return &Client{cluster: cluster, turns: taker, pollers: map[shardID]*poller{}, counts: map[Count]uint64{}, weights: map[shardID]int{}}
 }
 
-// Counts returns the numbers of this process's listeners.
+// Counts returns the numbers of this process's listeners. Those of a group that handles listeners begin at 0, or no rate would
+// show their first rise.
 func (c *Client) Counts() map[Count]uint64 {
+	st := c.cluster.State()
+	counts := map[Count]uint64{}
+	for group, handles := range turns.GroupsWithTurns(st) {
+		if !slices.Contains(handles, fsm.HandlesListeners) {
+			continue
+		}
+		for _, why := range durablekeys.Reasons {
+			counts[Count{group, why}] = 0
+		}
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
-	st := c.cluster.State()
 	maps.DeleteFunc(c.counts, func(n Count, count uint64) bool { return !st.Groups.Has(n.Group) && (n.Reason != "" || count == 0) })
-	return maps.Clone(c.counts)
+	maps.Copy(counts, c.counts)
+	return counts
 }
 
 // Open implements [durablekeys.ListenerOpener]. If an opening with an unknown outcome has committed, a leader's walk ends it.

@@ -39,8 +39,8 @@ func (w *world) wantNoTrouble(kind string) {
 		if r := n.scheduler.Reports()[scheduler.Topic{Group: group, Kind: kind}]; r.Failed > 0 || r.Failing > 0 || r.Delay >= durablekeys.LateAfter {
 			w.t.Fatalf("%s reports %+v", name, r)
 		}
-		for count := range n.runner.Counts() {
-			if count.Result == "failed" {
+		for count, turns := range n.runner.Counts() {
+			if count.Result == "failed" && turns > 0 {
 				w.t.Fatalf("%s counts %+v", name, count)
 			}
 		}
