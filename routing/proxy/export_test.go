@@ -74,6 +74,9 @@ func (p *Proxy) LingerFor(total, pause time.Duration) {
 // StuckAfter shortens the time that a client of HTTP/2 may take nothing.
 func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 
+// VanishedAfter sets how long the client of a listener's event stream may acknowledge nothing. It is called before Run.
+func (p *Proxy) VanishedAfter(d time.Duration) { p.timing.unacknowledged = d }
+
 // AbandonedAfter sets how long a connection of HTTP/2 may be without a request. It is called before Run.
 func (p *Proxy) AbandonedAfter(d time.Duration) { p.timing.abandoned = d }
 

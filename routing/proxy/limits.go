@@ -1,6 +1,10 @@
 package proxy
 
-import "time"
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/outlet"
+)
 
 // The limits of the data plane that no service can change.
 const (
@@ -88,6 +92,8 @@ type timing struct {
 	firstPause time.Duration
 	// stuck is how long a client of HTTP/2 may take nothing of what it is sent.
 	stuck time.Duration
+	// unacknowledged is how long the client of a listener's event stream may take to acknowledge data, as a WebSocket's has for a pong.
+	unacknowledged time.Duration
 	// abandoned is how long a connection of HTTP/2 may be without a request; more than its idle timeout.
 	abandoned time.Duration
 	// linger bounds how long the rest of a refused request is discarded, so that the client gets the
@@ -115,7 +121,8 @@ type timing struct {
 func standardTiming() timing {
 	return timing{
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
-		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
+		unacknowledged: outlet.KeepAlive,
+		recent:         time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
 		agentPause: probeAgain, unreachedPause: 30 * time.Second, lateRefusal: 100 * time.Millisecond,
 		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall,

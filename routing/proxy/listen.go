@@ -23,6 +23,9 @@ import (
 // maxFrameRate is how many frames a second are read from one client. Further ones wait.
 const maxFrameRate = 100
 
+// noContent begins a response with status 204, which stops an EventSource from reconnecting.
+var noContent = []byte("HTTP/1.1 204 ")
+
 // keyListener is one such connection.
 type keyListener struct {
 	x *exchange
@@ -59,6 +62,11 @@ func (x *exchange) listen() (again, isDone bool) {
 		return x.settleTurn(response, err)
 	}
 
+	if l.socket == nil && bytes.HasPrefix(response, noContent) {
+		listener.End(x.p.life, durablekeys.ByProgram)
+		return x.replyTurn(response), true
+	}
+
 	l.listener = listener
 	why := l.serve(response)
 	x.reason = "the listener was closed: " + string(why)
@@ -90,7 +98,7 @@ func (l *keyListener) check() *problem.Response {
 
 	var err error
 	if l.socket, err = outlet.NewWebSocket(x.req, l.conn, x.claim); err != nil {
-		return &problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: err.Error()}
+		return &problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: err.Error(), RefusesWebSocket: true}
 	}
 	return nil
 }
@@ -133,11 +141,11 @@ func (l *keyListener) serve(response []byte) durablekeys.Reason {
 	case l.socket != nil:
 		x.t.events.upgrades.Add(1)
 		o, run = l.socket.Outlet, func() { l.socket.Serve(l.take) }
-		o.SendRaw(l.conn.begin(head))
+		l.conn.begin(head, framingAsIs)
 	case l.conn != nil:
 		events := outlet.NewEvents(l.conn, x.claim)
 		o, run = events.Outlet, func() { l.conn.serveEvents(events) }
-		o.SendRaw(l.conn.begin(head))
+		l.conn.beginEvents(head)
 	default:
 		events := outlet.NewEvents(beginListenerStream(stream, head, x.stall()), x.claim)
 		o, run = events.Outlet, func() { events.Serve(stream.r.Context()) }

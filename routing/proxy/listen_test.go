@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/coder/websocket"
@@ -16,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
-// listenFleet is a proxy whose owner handles listeners. The key "locked" refuses them.
+// listenFleet is a proxy whose owner handles listeners. The key "locked" refuses them, "chat" names a subprotocol, and "over" replies with 204.
 type listenFleet struct {
 	*turnFleet
 	opened chan *fakeListener
@@ -28,11 +29,21 @@ type fakeListener struct {
 	opened chan<- *fakeListener
 	to     durablekeys.Connection
 	ended  chan durablekeys.Reason
+	// onFrame, unless it is nil, sees each frame before its echo.
+	onFrame atomic.Pointer[func(durablekeys.Frame)]
 }
 
 func (f *listenFleet) Open(_ context.Context, _, key string, _ []byte, _ durablekeys.Client) ([]byte, durablekeys.Listener, error) {
 	if key == "locked" {
 		return turnResponse("403", "text/plain", "locked"), nil, nil
+	}
+	if key == "chat" {
+		return []byte("HTTP/1.1 200 OK\r\nSec-WebSocket-Protocol: chat\r\nContent-Length: 0\r\n\r\n"), &fakeListener{opened: f.opened, ended: make(chan durablekeys.Reason, 1)}, nil
+	}
+	if key == "over" {
+		l := &fakeListener{opened: f.opened, ended: make(chan durablekeys.Reason, 1)}
+		f.opened <- l
+		return turnResponse("204", "text/plain", ""), l, nil
 	}
 	response := bytes.Replace(turnResponse("200", "text/plain", "hello"), []byte("\r\n"), []byte("\r\nSet-Cookie: a=1\r\n"), 1)
 	return response, &fakeListener{opened: f.opened, ended: make(chan durablekeys.Reason, 1)}, nil
@@ -44,6 +55,9 @@ func (l *fakeListener) Start(to durablekeys.Connection) {
 }
 
 func (l *fakeListener) Take(_ context.Context, f durablekeys.Frame, _ durablekeys.Client) error {
+	if see := l.onFrame.Load(); see != nil {
+		(*see)(f)
+	}
 	if string(f.Data) == "fail" {
 		return fsm.Errorf(durablekeys.BadReply, "", "", "why")
 	}
@@ -57,9 +71,10 @@ func (l *fakeListener) send(data string, isBinary bool) {
 	l.to.Send(&durablekeys.SharedFrame{Data: []byte(data), IsBinary: isBinary})
 }
 
-func newListenFleet(t *testing.T, s fsm.Service) *listenFleet {
+func newListenFleet(t *testing.T, s fsm.Service, opts ...option) *listenFleet {
 	f := &listenFleet{turnFleet: &turnFleet{}, opened: make(chan *fakeListener, 10), log: make(accessLog, 1)}
-	f.keysFleet = newKeysFleet(t, unhurried(s), describesRequest, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Listeners, c.Recorder = f, f, f.log }))
+	opts = append(opts, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Listeners, c.Recorder = f, f, f.log }))
+	f.keysFleet = newKeysFleet(t, unhurried(s), describesRequest, opts...)
 	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.addTurns(echoesTurn, fsm.HandlesListeners)
 	f.giveTo("n")

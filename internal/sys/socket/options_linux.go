@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,13 +33,21 @@ func LookUpDevice(device string) (int, error) {
 }
 
 // LimitUnsent bounds the bytes that the kernel holds until the peer opens its window. It ignores errors.
-func LimitUnsent(c *net.TCPConn, bytes int) {
+func LimitUnsent(c *net.TCPConn, bytes int) { setTCPOption(c, unix.TCP_NOTSENT_LOWAT, bytes) }
+
+// LimitUnacknowledged makes a connection fail once its peer has acknowledged no waiting data for a time, which includes a
+// peer that keeps its window closed. It ignores errors.
+func LimitUnacknowledged(c *net.TCPConn, wait time.Duration) {
+	setTCPOption(c, unix.TCP_USER_TIMEOUT, int(wait.Milliseconds()))
+}
+
+func setTCPOption(c *net.TCPConn, option, value int) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value)
 	})
 }
 

@@ -26,8 +26,9 @@ type Response struct {
 	Location string        // of a redirect
 	MaxAge   time.Duration // for which a browser may remember it; 0 for no limit
 
-	AsksForPassword bool
-	Headers         []http1.Field // of the service; the problem's own come first
+	AsksForPassword  bool
+	RefusesWebSocket bool          // it names the version that the proxy speaks (RFC 6455, 4.4)
+	Headers          []http1.Field // of the service; the problem's own come first
 
 	Page string // the service's own HTML; empty for the built-in page
 }
@@ -76,6 +77,9 @@ func (a *Response) renderOwn(isBrowser bool, set func(name, value string)) []byt
 	}
 	if a.AsksForPassword {
 		set("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
+	}
+	if a.RefusesWebSocket {
+		set("Sec-WebSocket-Version", "13")
 	}
 	if isError {
 		set("Vary", "Accept")
