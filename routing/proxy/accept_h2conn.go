@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/internal/frames"
 	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
@@ -24,6 +25,8 @@ type h2conn struct {
 	// handlers counts the streams whose handler has begun, and finished.
 	handlers requestCount
 	streams  *frames.OpenStreams
+	// ackLimit is held by the event streams of listeners.
+	ackLimit socket.AckLimit
 
 	isClosed atomic.Bool
 	// wake tells run that bytes were gathered, or that the connection was closed.

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/outlet"
@@ -63,8 +64,8 @@ func (x *exchange) listen() (again, isDone bool) {
 	}
 
 	if l.socket == nil && bytes.HasPrefix(response, noContent) {
-		listener.End(x.p.life, durablekeys.ByProgram)
-		return x.replyTurn(response), true
+		defer listener.End(x.p.life, durablekeys.ByProgram) // it takes long in an outage
+		return x.replyTurn(l.withSharingFields(response)), true
 	}
 
 	l.listener = listener
@@ -143,10 +144,12 @@ func (l *keyListener) serve(response []byte) durablekeys.Reason {
 		o, run = l.socket.Outlet, func() { l.socket.Serve(l.take) }
 		l.conn.begin(head, framingAsIs)
 	case l.conn != nil:
+		defer l.conn.conn.closeIfVanished(new(socket.AckLimit))()
 		events := outlet.NewEvents(l.conn, x.claim)
 		o, run = events.Outlet, func() { l.conn.serveEvents(events) }
 		l.conn.beginEvents(head)
 	default:
+		defer stream.conn.c.closeIfVanished(&stream.conn.ackLimit)()
 		events := outlet.NewEvents(beginListenerStream(stream, head, x.stall()), x.claim)
 		o, run = events.Outlet, func() { events.Serve(stream.r.Context()) }
 	}
@@ -193,12 +196,31 @@ func (l *keyListener) addEventFields(head *http1.Response) {
 	addField(head, "Content-Type", "text/event-stream")
 	addField(head, "Cache-Control", "no-store")
 	addField(head, "X-Accel-Buffering", "no") // for an nginx in front
+	for _, field := range l.sharingFields() {
+		addField(head, field[0], field[1])
+	}
+}
+
+// sharingFields returns the names and values of the fields that let a page of another origin read an event stream's response.
+func (l *keyListener) sharingFields() (fields [][2]string) {
 	if l.shared != "" {
-		addField(head, "Access-Control-Allow-Origin", l.shared)
+		fields = append(fields, [2]string{"Access-Control-Allow-Origin", l.shared})
 	}
 	if l.shared != "" && l.shared != "*" {
-		addField(head, "Access-Control-Allow-Credentials", "true")
+		fields = append(fields, [2]string{"Access-Control-Allow-Credentials", "true"})
 	}
+	return fields
+}
+
+// withSharingFields returns a response with those of the sharing fields that its program has not set itself.
+func (l *keyListener) withSharingFields(response []byte) []byte {
+	head := bytes.TrimSuffix(slices.Clone(response), []byte("\r\n")) // it has no body
+	for _, field := range l.sharingFields() {
+		if !bytes.Contains(bytes.ToLower(head), bytes.ToLower([]byte("\n"+field[0]+":"))) {
+			head = append(head, field[0]+": "+field[1]+"\r\n"...)
+		}
+	}
+	return append(head, "\r\n"...)
 }
 
 // addField replaces the fields of a name.

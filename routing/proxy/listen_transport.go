@@ -37,7 +37,6 @@ type listenerConn struct {
 
 // beginEvents is [listenerConn.begin] for an event stream. Without chunks, some clients wait until they have a full buffer.
 func (l *listenerConn) beginEvents(head *http1.Response) {
-	l.conn.closeIfVanished()
 	head.Body = http1.BodyUntilClose
 	l.begin(head, framingFor(head, l.conn.w.req.Minor))
 }
@@ -60,8 +59,20 @@ func (l *listenerConn) begin(head *http1.Response, framing bodyFraming) {
 	c.claim.Set(c.ownCost().Plus(memory(listenerBytes + int64(c.headSize))))
 }
 
-// Write implements [outlet.Transport].
+// Write implements [outlet.Transport]. After an error it ends the server's direction, so that no later frame follows a gap.
 func (l *listenerConn) Write(b []byte) (int, error) {
+	n, err := l.write(b)
+	if err == nil {
+		return n, nil
+	}
+
+	if tcp, isTCP := socket.TCP(l.conn.nc); isTCP {
+		_ = tcp.CloseWrite() // it fails on a connection that is broken already
+	}
+	return n, err
+}
+
+func (l *listenerConn) write(b []byte) (int, error) {
 	l.conn.WriteIn(l.conn.now(), l.stall)
 	if l.framing != framingChunked {
 		return l.conn.Conn.Write(b)
@@ -130,10 +141,8 @@ func (l *listenerConn) serveEvents(events outlet.Events) {
 
 // closeIfVanished makes the connection fail once its client stops acknowledging data. An event stream has no pongs, and its
 // comments switch TCP's keep-alive off, so the kernel would otherwise retransmit them for a quarter of an hour.
-func (c *conn) closeIfVanished() {
-	if tcp, isTCP := socket.TCP(c.nc); isTCP {
-		socket.LimitUnacknowledged(tcp, c.p.timing.unacknowledged)
-	}
+func (c *conn) closeIfVanished(limit *socket.AckLimit) (release func()) {
+	return limit.Hold(c.nc, c.p.timing.unacknowledged)
 }
 
 // listenerStream implements [outlet.Transport] for HTTP/2.
@@ -145,7 +154,6 @@ type listenerStream struct {
 // beginListenerStream sends the head of an event stream. An error shows in the next write.
 func beginListenerStream(s *h2stream, head *http1.Response, stall time.Duration) listenerStream {
 	s.w.claim.Give(budget.Cost{Files: 1}) // it has no connection to an instance
-	s.conn.c.closeIfVanished()
 
 	s.copyFields(head)
 	s.w.setHSTS(s.rw.Header())

@@ -143,6 +143,15 @@ func TestStatus204StopsOnlyAnEventStream(t *testing.T) {
 		t.Errorf("the reason is %q", why)
 	}
 
+	f.change(func(s *fsm.Service) {
+		route := *s.RouteByShard
+		route.Origins, s.RouteByShard = &[]string{"https://b.test"}, &route
+	})
+	eventually(t, "a page of a listed origin may read the response", func() bool {
+		response := f.ask(getOf("/lots/over", "Accept: text/event-stream", "Origin: https://b.test"))
+		return response.StatusCode == 204 && response.Header.Get("Access-Control-Allow-Origin") == "https://b.test"
+	})
+
 	c, _, err := websocket.Dial(t.Context(), "ws://"+f.addr+"/lots/over", nil)
 	must(t, err)
 	_ = c.CloseNow()

@@ -40,12 +40,7 @@ func (c *turnCounts) raise(count Count) {
 // Counts returns the numbers of turns that this node has run. Those that a group can have begin at 0, or no rate would show
 // their first rise.
 func (r *Runner) Counts() map[Count]uint64 {
-	r.counts.mu.Lock()
-	defer r.counts.mu.Unlock()
-
 	st := r.cfg.Cluster.State()
-	maps.DeleteFunc(r.counts.counts, func(c Count, _ uint64) bool { return !st.Groups.Has(c.Group) })
-
 	counts := map[Count]uint64{}
 	for group, handles := range GroupsWithTurns(st) {
 		for _, c := range countable {
@@ -57,6 +52,10 @@ func (r *Runner) Counts() map[Count]uint64 {
 			}
 		}
 	}
+
+	r.counts.mu.Lock()
+	defer r.counts.mu.Unlock()
+	maps.DeleteFunc(r.counts.counts, func(c Count, _ uint64) bool { return !st.Groups.Has(c.Group) })
 	maps.Copy(counts, r.counts.counts)
 	return counts
 }

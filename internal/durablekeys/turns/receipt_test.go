@@ -164,7 +164,7 @@ func TestRepeatsSpanTheRaiseOfTheLevel(t *testing.T) {
 type shortCaller struct{ turns.Caller }
 
 func (c shortCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
-	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-22])
+	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-23])
 	if err != nil {
 		return nil, err
 	}

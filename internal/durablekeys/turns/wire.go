@@ -34,7 +34,7 @@ type request struct {
 	startBy time.Time
 	fields  []byte // see turnjson.Request.Fields
 	trace   durablekeys.Trace
-	// traceState ends the call if there is one. Release 0.8.0 ignores it.
+	// traceState ends the call. Release 0.8.0 ignores it.
 	traceState durablekeys.TraceState
 	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
 	mayOmitReceipt bool
@@ -87,11 +87,7 @@ func (r *request) encode() []byte {
 	b = replica.AppendText(b, r.fields)
 	b = appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
 	b = appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
-	b = appendTexts(b, string(r.trace))
-	if r.traceState != "" {
-		b = appendTexts(b, string(r.traceState))
-	}
-	return b
+	return appendTexts(b, string(r.trace), string(r.traceState))
 }
 
 func (r *request) encodeWithdrawal() []byte {

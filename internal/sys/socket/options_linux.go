@@ -35,9 +35,7 @@ func LookUpDevice(device string) (int, error) {
 // LimitUnsent bounds the bytes that the kernel holds until the peer opens its window. It ignores errors.
 func LimitUnsent(c *net.TCPConn, bytes int) { setTCPOption(c, unix.TCP_NOTSENT_LOWAT, bytes) }
 
-// LimitUnacknowledged makes a connection fail once its peer has acknowledged no waiting data for a time, which includes a
-// peer that keeps its window closed. It ignores errors.
-func LimitUnacknowledged(c *net.TCPConn, wait time.Duration) {
+func limitUnacknowledged(c *net.TCPConn, wait time.Duration) {
 	setTCPOption(c, unix.TCP_USER_TIMEOUT, int(wait.Milliseconds()))
 }
 

@@ -17,8 +17,8 @@ func LookUpDevice(string) (int, error) { return 0, errors.ErrUnsupported }
 // LimitUnsent does nothing on systems without cgroups.
 func LimitUnsent(*net.TCPConn, int) {}
 
-// LimitUnacknowledged does nothing on systems without TCP_USER_TIMEOUT.
-func LimitUnacknowledged(*net.TCPConn, time.Duration) {}
+// limitUnacknowledged does nothing on systems without TCP_USER_TIMEOUT.
+func limitUnacknowledged(*net.TCPConn, time.Duration) {}
 
 // KeepAliveListenConfig leaves TCP keep-alive to package net, which sets it for each connection.
 func KeepAliveListenConfig() *net.ListenConfig { return new(net.ListenConfig) }
