@@ -379,15 +379,29 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 		return f.restore(r, index, term)
 	}
 
-	if index < f.logs.currentFloor().index { // the next start takes the snapshot with the newer term
-		f.logs.observer.lostPlace(errOlderSnapshot)
-		return errOlderSnapshot
+	if index < f.logs.currentFloor().index {
+		return f.restartWith(r)
 	}
 	if err := f.restore(r, index, term); err != nil {
 		return err
 	}
 	f.logs.raiseFloor(logEnd{term: term, index: index}, f.spans.get())
 	return nil
+}
+
+// restartWith refuses a snapshot from below the floor, after which Raft would read hidden entries. It is of another
+// history, or it has raced with a newer one. The node restarts, and then takes the snapshot with the newer term.
+func (f raftFSM) restartWith(snapshot io.Reader) error {
+	s, err := fsm.ReadSnapshot(snapshot)
+	if err != nil {
+		return err
+	}
+	if err := f.observer.installing(s); err != nil {
+		return err
+	}
+
+	f.logs.observer.lostPlace(errOlderSnapshot)
+	return errOlderSnapshot
 }
 
 // Snapshot implements [raft.FSM]. It fails while the node has stopped applying,

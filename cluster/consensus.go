@@ -365,10 +365,16 @@ func (c *consensus) shortenLog(index uint64) {
 				c.log.Info("cannot take a Raft snapshot yet", "error", err)
 				continue
 			}
-			if newest, err := c.files.logs.newestSnapshot(); err == nil && newest.index >= index {
-				c.files.logs.raiseFloor(newest, c.replica.spans.get()) // the entries may be why the state had to heal
-				return
+			newest, err := c.files.logs.newestSnapshot()
+			if err != nil || newest.index < index {
+				continue
 			}
+
+			// The entries may be why the state had to heal. A leader's snapshot that could not be restored hides none.
+			if newest.index <= c.raft.Load().AppliedIndex() {
+				c.files.logs.raiseFloor(newest, c.replica.spans.get())
+			}
+			return
 		}
 	})
 }

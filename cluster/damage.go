@@ -43,14 +43,13 @@ func checkStores(s *Stores) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := dropConflictingTail(s.Log, whole); err != nil {
-		return err
-	}
 	covered := whole.index
 	newest := covered
 	if len(damaged) > 0 {
 		newest = slices.Max(slices.Collect(maps.Values(damaged)))
 		s.Snapshots = olderSnapshots{s.Snapshots, damaged}
+	} else if err := dropConflictingTail(s.Log, whole); err != nil {
+		return err
 	}
 	first, err := s.Log.FirstIndex()
 	if err != nil {
@@ -70,11 +69,12 @@ func checkStores(s *Stores) (err error) {
 	for index := first; index <= last && last > 0; index++ {
 		var l raft.Log
 		err := readEntry(s.Log, index, &l)
+		followsReplaced := index == covered+1 && term != whole.term
 		switch {
 		case errors.Is(err, raft.ErrLogNotFound) && index <= covered:
 			index = covered // Raft leaves such a gap when it installs a snapshot
 			continue
-		case err == nil && l.Term < term && index != covered+1: // the entry before may be one that the snapshot has replaced
+		case err == nil && l.Term < term && !followsReplaced:
 			err = fmt.Errorf("term %d follows term %d", l.Term, term)
 		}
 		if err != nil && index <= covered { // it is there for slow followers only

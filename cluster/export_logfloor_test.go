@@ -37,6 +37,9 @@ func (c *Cluster) CommittedEntries() (entries []*raft.Log) {
 	return entries
 }
 
+// FirstStoredIndex returns where the log begins on the disk, including hidden entries.
+func (c *Cluster) FirstStoredIndex() (uint64, error) { return c.consensus.files.Log.FirstIndex() }
+
 // CommitIndex returns how far the node's Raft knows its log to be committed.
 func (c *Cluster) CommitIndex() uint64 { return c.consensus.status().commit }
 

@@ -30,7 +30,7 @@ func TestHistoriesFindPlantedBugs(t *testing.T) {
 	for name, omitted := range map[string]safeguard.Set{"no floor": safeguard.LogFloor, "no bound of commits": safeguard.BoundCommit} {
 		t.Run(name, func(t *testing.T) {
 			var err error
-			for seed := uint64(0); seed < 50 && err == nil; seed++ {
+			for seed := uint64(0); seed < 50 && !errors.Is(err, errEntriesDiffer); seed++ {
 				runVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) { err = newHistory(t, seed, omitted).run() })
 			}
 			if !errors.Is(err, errEntriesDiffer) {

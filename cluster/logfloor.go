@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errOlderSnapshot refuses a snapshot after which Raft would read hidden entries.
+// errOlderSnapshot refuses a snapshot from below the floor.
 var errOlderSnapshot = errors.New("the snapshot is older than this node's own")
 
 // logFloor says which entries a snapshot has replaced. The zero value hides none.
@@ -54,13 +54,11 @@ func (s *logStore) has(index, term uint64) bool {
 	return s.GetLog(index, &l) == nil && l.Term == term
 }
 
-// dropHidden empties a log that has only hidden entries. So the entries that follow a snapshot never follow
+// dropHidden empties the log if its last entry is hidden. So the entries that follow a snapshot never follow
 // conflicting ones on the disk, where an older snapshot or an older release would read them.
-func (s *logStore) dropHidden() error {
-	floor := s.currentFloor().index
-	last, err := s.LastIndex()
-	if err != nil || last == 0 || last > floor {
-		return err
+func (s *logStore) dropHidden(last uint64) error {
+	if last == 0 || last > s.currentFloor().index {
+		return nil
 	}
 
 	first, err := s.FirstIndex()
@@ -125,16 +123,16 @@ func (s *logStore) holdsSnapshot(req *raft.InstallSnapshotRequest) bool {
 
 // dropConflictingTail deletes the entries after a snapshot if their terms prove that they belong to the log that the
 // snapshot has replaced. A running Raft replaces them at its next append; one that starts would read their configuration,
-// and a recovery would apply them. A conflict at the snapshot's own index is no such proof, because release 0.8.0 has
+// and a recovery would apply them. A conflict at the snapshot's own index is not enough, because release 0.8.0 has
 // appended valid entries after one.
 func dropConflictingTail(log raft.LogStore, snapshot logEnd) error {
 	var at, next raft.Log
-	if readEntry(log, snapshot.index+1, &next) != nil {
-		return nil // there is none, or the caller finds the damage
+	if readEntry(log, snapshot.index, &at) != nil || readEntry(log, snapshot.index+1, &next) != nil {
+		return nil // there is no tail, or the caller finds the damage
 	}
 
-	continuesConflict := readEntry(log, snapshot.index, &at) == nil && at.Term != snapshot.term && next.Term == at.Term
-	if next.Term >= snapshot.term && !continuesConflict {
+	continuesConflict := at.Term != snapshot.term && (next.Term < snapshot.term || next.Term == at.Term)
+	if !continuesConflict {
 		return nil
 	}
 

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -70,6 +71,11 @@ func TestALeaderSendsNoEntryThatItsSnapshotHasReplaced(t *testing.T) {
 				f := newReplacedTail(t, store, overhang)
 				f.start(f.former)
 				f.wantWholeState()
+
+				first, err := f.former.FirstStoredIndex()
+				if snapshot, _ := f.former.SnapshotIndex(); err != nil || first != snapshot+1 {
+					t.Errorf("the stored log begins at %d, and the snapshot ends at %d: %v", first, snapshot, err)
+				}
 			})
 		})
 	}
@@ -129,6 +135,22 @@ func TestARestartKeepsTheEntriesThatTheNodeHasApplied(t *testing.T) {
 	})
 }
 
+// The node may have diverged because of the entries that it has applied.
+func TestHealingHidesTheEarlierEntries(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f := running(t, 3)
+		n := f.followers()[0]
+		mustPut(t, n.Cluster, "before")
+		before := n.State().Index()
+		n.Diverge(withTemplate("wrong"))
+
+		f.until("the entries are hidden", func() bool {
+			entries := n.CommittedEntries()
+			return len(entries) == 0 || entries[0].Index > before
+		})
+	})
+}
+
 func TestMessagesBelowTheFloor(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		f := newReplacedTail(t, func(*cluster.Config) {}, 20)
@@ -161,6 +183,14 @@ func TestMessagesBelowTheFloor(t *testing.T) {
 			t.Error("an older snapshot has replaced the state")
 		}
 		f.wantWholeState()
+
+		term, _ = f.former.Leads()
+		if f.former.ReceiveSnapshot(within(t), leader.name, term+1, old.At(old.Index(), term+1)) {
+			t.Error("an older snapshot of another history is accepted")
+		}
+		if err := f.ends(f.former); !errors.Is(err, cluster.ErrRestart) {
+			t.Errorf("the node has stopped with %v", err)
+		}
 	})
 }
 
@@ -168,13 +198,15 @@ func TestAStartDeletesATailThatConflictsWithTheSnapshot(t *testing.T) {
 	for name, c := range map[string]struct {
 		// The terms of the entries up to the snapshot, and of those after it. The snapshot has term 3.
 		before, after, wantLast uint64
+		isDamaged               bool
 	}{
-		"a log that has the snapshot's entry":     {3, 4, 8},
-		"an older tail":                           {2, 2, 5},
-		"a newer tail of the conflicting term":    {4, 4, 5},
-		"valid entries after older conflicts":     {2, 3, 8},
-		"valid entries after newer conflicts":     {4, 3, 8},
-		"a later leader's entries after conflict": {2, 4, 8},
+		"a log that has the snapshot's entry":     {3, 4, 8, false},
+		"a damaged term after that entry":         {3, 2, 8, true},
+		"an older tail":                           {2, 2, 5, false},
+		"a newer tail of the conflicting term":    {4, 4, 5, false},
+		"valid entries after older conflicts":     {2, 3, 8, false},
+		"valid entries after newer conflicts":     {4, 3, 8, false},
+		"a later leader's entries after conflict": {2, 4, 8, false},
 	} {
 		log, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		must(t, log.StoreLogs(append(noops(1, 5, c.before), noops(6, 8, c.after)...)))
@@ -184,7 +216,7 @@ func TestAStartDeletesATailThatConflictsWithTheSnapshot(t *testing.T) {
 		must(t, sink.Close())
 
 		err = cluster.CheckStores(&cluster.Stores{Log: log, Stable: log, Snapshots: snapshots})
-		if last, _ := log.LastIndex(); err != nil || last != c.wantLast {
+		if last, _ := log.LastIndex(); (err != nil) != c.isDamaged || last != c.wantLast {
 			t.Errorf("%s: the log ends at %d, want %d: %v", name, last, c.wantLast, err)
 		}
 	}

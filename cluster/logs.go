@@ -126,17 +126,21 @@ func (s *logStore) store(logs []*raft.Log) error {
 			}
 		}
 	}
-	if err := s.follows(logs[0].Index); err != nil {
+	last, err := s.LastIndex()
+	if err != nil {
 		return err
 	}
-	if err := s.dropHidden(); err != nil {
+	if err := s.follows(logs[0].Index, last); err != nil {
+		return err
+	}
+	if err := s.dropHidden(last); err != nil {
 		return err
 	}
 	s.arrived.Store(logs[len(logs)-1].Index)
 	s.coming.Fire()
 	start := time.Now()
 	s.watch.begin(start)
-	err := s.LogStore.StoreLogs(logs)
+	err = s.LogStore.StoreLogs(logs)
 	s.watch.end()
 	s.observer.appended(time.Since(start))
 	return err
@@ -155,10 +159,9 @@ var errHole = errors.New("gap in the log")
 
 // follows returns an error when an entry would leave a hole in the log. A gap
 // that a snapshot covers is no hole; Raft leaves one when it installs a snapshot.
-func (s *logStore) follows(index uint64) error {
-	last, err := s.LastIndex()
-	if err != nil || index <= last+1 {
-		return err
+func (s *logStore) follows(index, last uint64) error {
+	if index <= last+1 {
+		return nil
 	}
 	covered, err := s.covered()
 	if err == nil && index > covered+1 {
