@@ -183,7 +183,7 @@ func readsAudit(t *testing.T, f *releaseFleet, inv *inventory) {
 	}
 }
 
-func sameJSON(t *testing.T, c comparison, was, is any) {
+func sameJSON(t testing.TB, c comparison, was, is any) {
 	t.Helper()
 	text, err := json.Marshal(is)
 	must(t, err)

@@ -129,7 +129,7 @@ func (l *listenerClient) readSoon() ([]byte, error) {
 }
 
 // expect fails the test unless the next frame is an object with the members of want, and returns that object.
-func (l *listenerClient) expect(t *testing.T, want string) (got map[string]any) {
+func (l *listenerClient) expect(t testing.TB, want string) (got map[string]any) {
 	t.Helper()
 	var members map[string]any
 	must(t, json.Unmarshal([]byte(want), &members))

@@ -192,12 +192,20 @@ func (n *node) flipBitsInStore() (damaged []string) {
 }
 
 // TestHeldUpgradeKeepsLargeValues has new nodes that hold the feature level write large values and rewrite their files. The
-// latest release must then return every value.
+// release must then return every value: 0.7.0, which keeps them in memory, and the latest one.
 func TestHeldUpgradeKeepsLargeValues(t *testing.T) {
 	full(t)
 	t.Parallel()
+	older, err := release.Find("0.7.0")
+	must(t, err)
+
+	for _, from := range []release.Release{older, release.Latest()} {
+		t.Run(from.Name(), func(t *testing.T) { rollBackWithLargeValues(t, from) })
+	}
+}
+
+func rollBackWithLargeValues(t *testing.T, from release.Release) {
 	const dataMiB = 40
-	from := release.Latest()
 	old := releaseBinary(t, from)
 	f := newValueFleet(t, newValueLedger(t, dataMiB))
 	for _, n := range f.nodes {

@@ -96,6 +96,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if f.hasTurns() {
 		inv.Turns = f.fillTurns()
 	}
+	if f.hasTasks() {
+		inv.Tasks = f.fillTasks()
+	}
 	f.fillSessions(inv)
 
 	if compact {
@@ -109,6 +112,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	}
 	if f.hasProjects() {
 		f.pinShard()
+	}
+	if f.hasTasks() {
+		f.fillListeners()
 	}
 
 	f.takeInventory(inv)

@@ -46,6 +46,7 @@ type inventory struct {
 	// Cursor leads to the second template; ETag is that of the template late.
 	Cursor, ETag string
 	Turns        *turnInventory `json:",omitempty"`
+	Tasks        *taskInventory `json:",omitempty"`
 }
 
 // response is what a release returned for a GET.
@@ -93,6 +94,9 @@ func (f *releaseFleet) inventoryPaths() []response {
 	}
 	if f.hasTurns() {
 		list = append(list, f.turnPaths()...)
+	}
+	if f.hasTasks() {
+		list = append(list, f.taskPaths()...)
 	}
 	var users []string
 	for k := range sessionCount {
@@ -338,6 +342,9 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	}
 	if f.hasTurns() {
 		f.stillTakesTurns(inv)
+	}
+	if f.hasTasks() {
+		f.stillRunsTasks(inv)
 	}
 }
 

@@ -187,6 +187,9 @@ func TestReleaseFullBackup(t *testing.T) {
 		if f.hasTurns() {
 			f.stillTakesTurns(inv)
 		}
+		if f.hasTasks() {
+			f.stillRunsTasks(inv)
+		}
 		f.launchesWithSecret()
 
 		for _, name := range keptKeyspaces {

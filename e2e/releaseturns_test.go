@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -39,8 +40,8 @@ type turnInventory struct {
 	FailedID string
 }
 
-// turnRequest is a request to the group "turns". It is a POST of JSON unless it says otherwise.
-type turnRequest struct{ method, key, idempotencyKey, contentType, body string }
+// turnRequest is a request to a key. It is a POST of JSON to the group "turns" unless it says otherwise.
+type turnRequest struct{ method, group, key, idempotencyKey, contentType, body string }
 
 type turnResponse struct {
 	Status      int
@@ -101,10 +102,12 @@ func (f *releaseFleet) deployRecorder(bin string) {
 }
 
 func (f *releaseFleet) turnPaths() []response {
+	// Receipts expire, and stillTakesTurns delivers the messages.
+	counts := []string{"receipts", "receiptBytes", "messages", "messageBytes"}
 	return []response{
 		{Path: "/v1/templates/turns", Survives: inBackup},
 		{Path: "/v1/groups/turns", Survives: inBackup},
-		{Path: "/v1/keyspaces/turns-data/durable-state?key=payer", Survives: onDisk},
+		{Path: "/v1/keyspaces/turns-data/durable-state?key=payer", Survives: onDisk, Volatile: counts},
 		{Path: "/v1/keyspaces/turns-data/durable-messages?key=payer", Survives: whileRunning}, // until stillTakesTurns delivers them
 	}
 }
@@ -203,22 +206,26 @@ func (f *releaseFleet) takeTurn(r turnRequest) turnResponse {
 	return response
 }
 
-// takeTurn sends one request to the group "turns" through the node's proxy.
+// takeTurn sends one request through the node's proxy.
 func (n *node) takeTurn(r turnRequest) (turnResponse, error) {
 	ctx, cancel := n.ctx(2 * settleDeadline)
 	defer cancel()
+	return n.takeTurnUntil(ctx, r)
+}
 
+// takeTurnUntil is takeTurn for a client that disconnects when ctx ends.
+func (n *node) takeTurnUntil(ctx context.Context, r turnRequest) (turnResponse, error) {
 	target := "http://" + n.traffic() + "/keys/" + url.PathEscape(r.key) + "?two%20words"
 	request, err := http.NewRequestWithContext(ctx, cmp.Or(r.method, http.MethodPost), target, strings.NewReader(r.body))
 	if err != nil {
 		return turnResponse{}, err
 	}
-	request.Host = "turns"
+	request.Host = cmp.Or(r.group, "turns")
 	request.Close = true
 	request.Header.Set("Content-Type", cmp.Or(r.contentType, "application/json"))
 	if r.idempotencyKey != "" {
 		request.Header.Set("Idempotency-Key", r.idempotencyKey)
-		// A trace must neither disturb the calls between releases, nor be stored while the level allows a rollback.
+		// A trace must neither disturb the calls between releases, nor be stored at a level that has none.
 		request.Header.Set("Traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
 	}
 

@@ -68,6 +68,9 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 		f.settled("turns-data", len(f.nodes))
 		f.converged("turns")
 	}
+	if f.hasTasks() {
+		f.taskGroupsSettled()
+	}
 	traffic.without(nil)
 }
 
@@ -387,13 +390,18 @@ func (f *releaseFleet) noMismatch() {
 	}
 }
 
-// digestCounter reads a metric of the cluster. It sends the node's own token, which a secured cluster needs.
-func (n *node) digestCounter(name string) (value float64, err error) {
+// digestCounter reads a metric of the cluster.
+func (n *node) digestCounter(name string) (float64, error) {
+	return n.metricValue("paceline_cluster_" + name)
+}
+
+// metricValue reads a metric by its name and labels. It sends the node's own token, which a secured cluster needs.
+func (n *node) metricValue(name string) (value float64, err error) {
 	answer, err := n.call(http.MethodGet, "/metrics", "")
 	if err != nil {
 		return 0, err
 	}
-	_, rest, found := strings.Cut(string(answer.Body), "\npaceline_cluster_"+name+" ")
+	_, rest, found := strings.Cut(string(answer.Body), "\n"+name+" ")
 	if !found {
 		return 0, fmt.Errorf("%s has no metric %s", n.name, name)
 	}

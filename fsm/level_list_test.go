@@ -24,6 +24,7 @@ var releasedLevels = map[int]string{
 	13: "e41540388b6d3778",
 	14: "f5ac69a8f4b67c4c",
 	15: "7f63b85e773cc12e",
+	16: "8714facd2d20e092",
 }
 
 // inventory is everything that the log and the snapshots can hold, by its name in levels.txt.

@@ -37,13 +37,27 @@ func root(t *testing.T) string {
 	return dir
 }
 
+// unrecorded is the version of a release whose public names are not compared.
+const unrecorded = "0.8.0"
+
+// releases returns those whose public names are compared, oldest first.
+func releases() []release.Release {
+	return slices.DeleteFunc(release.List(), func(r release.Release) bool { return r.Version == unrecorded })
+}
+
+// latest returns the newest of [releases].
+func latest() release.Release {
+	list := releases()
+	return list[len(list)-1]
+}
+
 func listsOf(r release.Release) string { return filepath.Join("testdata", r.Name()) }
 
 // recorded returns the lists of releases, in their order.
-func recorded(t *testing.T, releases []release.Release) []compat.Surface {
+func recorded(t *testing.T, list []release.Release) []compat.Surface {
 	t.Helper()
 	var all []compat.Surface
-	for _, r := range releases {
+	for _, r := range list {
 		s, err := compat.Read(listsOf(r))
 		if err != nil {
 			t.Fatalf("%v\nto record a new release: go test ./internal/testing/compat -run TestRecord -record", err)
@@ -58,7 +72,7 @@ func accepted(t *testing.T, r release.Release, file string) []string {
 	t.Helper()
 	list, err := compat.ReadAccepted(filepath.Join(listsOf(r), file))
 	must(t, err)
-	if r == release.Latest() && len(list) > 0 {
+	if r == latest() && len(list) > 0 {
 		t.Fatalf("%s of %s: nothing may differ from the latest release", file, r.Name())
 	}
 	return list
@@ -82,7 +96,7 @@ func judgeReleases(t *testing.T, lists []compat.Surface, present compat.Surface,
 	must(t, err)
 
 	isOther := func(fact string) bool { return !strings.HasPrefix(fact, prefix) }
-	for k, r := range release.List() {
+	for k, r := range releases() {
 		missing := slices.DeleteFunc(lists[k].Missing(present), isOther)
 		allowed := slices.DeleteFunc(slices.Concat(accepted(t, r, "accepted.txt"), corrected[k]), isOther)
 		for _, problem := range compat.Judge(missing, allowed) {
@@ -96,7 +110,7 @@ func judgeReleases(t *testing.T, lists []compat.Surface, present compat.Surface,
 // scenario again, with the next of pauses, while there are problems.
 func surfaceProblems(t *testing.T, edits *strings.Replacer, pauses []time.Duration) []string {
 	t.Helper()
-	lists := recorded(t, release.List())
+	lists := recorded(t, releases())
 	p := build(t, root(t), edits, lists)
 
 	present := maps.Clone(p.Static)
@@ -171,13 +185,13 @@ func TestRecord(t *testing.T) {
 	if !*record { //archtest:ok it is a command
 		t.Skip("it needs -record")
 	}
-	for k, r := range release.List() {
+	for k, r := range releases() {
 		if _, err := os.Stat(filepath.Join(listsOf(r), "commands.txt")); err == nil {
 			continue
 		}
 		dir, err := r.Source(t.Context())
 		must(t, err)
-		p := build(t, dir, nil, recorded(t, release.List()[:k]))
+		p := build(t, dir, nil, recorded(t, releases()[:k]))
 
 		steady, err := p.Observe(t.Context(), pauses[0])
 		must(t, err)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/compat"
-	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // TestDocument is the part of TestSurface that needs no node: it compares the committed OpenAPI document.
@@ -18,7 +17,7 @@ func TestDocument(t *testing.T) {
 	present, err := compat.OpenAPI(raw)
 	must(t, err)
 
-	for _, problem := range judgeReleases(t, recorded(t, release.List()), present, "http: ") {
+	for _, problem := range judgeReleases(t, recorded(t, releases()), present, "http: ") {
 		t.Error(problem)
 	}
 }

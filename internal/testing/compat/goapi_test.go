@@ -75,13 +75,13 @@ func newNameProblems(t *testing.T, added []string) (problems []string) {
 // the latest release lacks is in the reviewed list.
 func TestGoAPI(t *testing.T) {
 	tier.Require(t, tier.CI)
-	for _, r := range release.List() {
+	for _, r := range releases() {
 		t.Run(r.Name(), func(t *testing.T) {
 			problems, added := compareGo(t, r)
 			if len(problems) > 0 {
 				t.Errorf("keep the old name in the package's deprecated.go (see DESIGN.md):\n%s", strings.Join(problems, "\n"))
 			}
-			if r != release.Latest() {
+			if r != latest() {
 				return
 			}
 
@@ -99,7 +99,7 @@ func TestRecordNewNames(t *testing.T) {
 		t.Skip("it needs -record")
 	}
 
-	_, added := compareGo(t, release.Latest())
+	_, added := compareGo(t, latest())
 	text := newNamesHeader
 	for _, name := range added {
 		text += name + "\n"
@@ -130,7 +130,7 @@ func TestGoAPIPlanted(t *testing.T) {
 	must(t, os.WriteFile(overlay, raw, 0o600))
 	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -overlay="+overlay)
 
-	problems, added := compareGo(t, release.Latest())
+	problems, added := compareGo(t, latest())
 	wantReported(t, slices.Concat(problems, newNameProblems(t, added)), []string{
 		"broken: httpapi/httpapitest: (*Cluster).Calls: removed",
 		"broken: routing/xds: (*Server).Shutdown: removed",

@@ -21,7 +21,7 @@ func TestJudge(t *testing.T) {
 }
 
 func TestListsRoundTrip(t *testing.T) {
-	want := recorded(t, []release.Release{release.Latest()})[0]
+	want := recorded(t, []release.Release{latest()})[0]
 	dir := t.TempDir()
 	must(t, want.Write(dir))
 	got, err := compat.Read(dir)
