@@ -366,15 +366,11 @@ func (c *consensus) shortenLog(index uint64) {
 				continue
 			}
 			newest, err := c.files.logs.newestSnapshot()
-			if err != nil || newest.index < index {
-				continue
+			isOwn := newest.index <= c.raft.Load().AppliedIndex() // and not a leader's that could not be restored
+			if err == nil && newest.index >= index && isOwn {
+				c.files.logs.raiseFloor(newest, c.replica.spans.get()) // the entries may be why the state had to heal
+				return
 			}
-
-			// The entries may be why the state had to heal. A leader's snapshot that could not be restored hides none.
-			if newest.index <= c.raft.Load().AppliedIndex() {
-				c.files.logs.raiseFloor(newest, c.replica.spans.get())
-			}
-			return
 		}
 	})
 }

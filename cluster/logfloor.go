@@ -7,6 +7,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -121,24 +122,35 @@ func (s *logStore) holdsSnapshot(req *raft.InstallSnapshotRequest) bool {
 	return req.LastLogIndex < floor.index && mayPrecede(logEnd{term: req.LastLogTerm, index: req.LastLogIndex}, floor.snapshot)
 }
 
-// dropConflictingTail deletes the entries after a snapshot if their terms prove that they belong to the log that the
-// snapshot has replaced. A running Raft replaces them at its next append; one that starts would read their configuration,
-// and a recovery would apply them. A conflict at the snapshot's own index is not enough, because release 0.8.0 has
-// appended valid entries after one.
+// dropConflictingTail deletes the entries after a snapshot if they belong to the log that the snapshot has replaced. A
+// running Raft replaces them at its next append; one that starts would read their configuration, and a recovery would
+// apply them. It takes two entries to prove that, because one may have a damaged term, which is an error.
+// A conflict at the snapshot's own index proves nothing, because release 0.8.0 has appended valid entries after one.
 func dropConflictingTail(log raft.LogStore, snapshot logEnd) error {
-	var at, next raft.Log
-	if readEntry(log, snapshot.index, &at) != nil || readEntry(log, snapshot.index+1, &next) != nil {
-		return nil // there is no tail, or the caller finds the damage
-	}
-
-	continuesConflict := at.Term != snapshot.term && (next.Term < snapshot.term || next.Term == at.Term)
-	if !continuesConflict {
-		return nil
-	}
-
-	last, err := log.LastIndex()
+	lastIndex, err := log.LastIndex()
 	if err != nil {
 		return err
 	}
-	return log.DeleteRange(snapshot.index+1, last)
+	at, next, last := termAt(log, snapshot.index), termAt(log, snapshot.index+1), termAt(log, lastIndex)
+	if next == 0 || at == snapshot.term { // the caller finds any damage
+		return nil
+	}
+
+	endsInOlderTerm := lastIndex > snapshot.index+1 && last < snapshot.term
+	switch {
+	case next < snapshot.term && (at > 0 || endsInOlderTerm):
+		return log.DeleteRange(snapshot.index+1, lastIndex)
+	case next < snapshot.term, next == at:
+		return fmt.Errorf("entry %d of term %d cannot follow the snapshot of term %d", snapshot.index+1, next, snapshot.term)
+	}
+	return nil
+}
+
+// termAt returns the term of an entry, or 0 if the entry cannot be read.
+func termAt(log raft.LogStore, index uint64) uint64 {
+	var l raft.Log
+	if readEntry(log, index, &l) != nil {
+		return 0
+	}
+	return l.Term
 }

@@ -196,20 +196,24 @@ func TestMessagesBelowTheFloor(t *testing.T) {
 
 func TestAStartDeletesATailThatConflictsWithTheSnapshot(t *testing.T) {
 	for name, c := range map[string]struct {
-		// The terms of the entries up to the snapshot, and of those after it. The snapshot has term 3.
+		// The terms of the entries up to the snapshot, and of those after it. The snapshot has term 3, and 0 stands for no entries.
 		before, after, wantLast uint64
 		isDamaged               bool
 	}{
 		"a log that has the snapshot's entry":     {3, 4, 8, false},
 		"a damaged term after that entry":         {3, 2, 8, true},
 		"an older tail":                           {2, 2, 5, false},
-		"a newer tail of the conflicting term":    {4, 4, 5, false},
+		"a newer tail of the conflicting term":    {4, 4, 8, true},
+		"an older tail after a shortened log":     {0, 2, 0, false},
 		"valid entries after older conflicts":     {2, 3, 8, false},
 		"valid entries after newer conflicts":     {4, 3, 8, false},
 		"a later leader's entries after conflict": {2, 4, 8, false},
 	} {
 		log, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		must(t, log.StoreLogs(append(noops(1, 5, c.before), noops(6, 8, c.after)...)))
+		if c.before == 0 {
+			must(t, log.DeleteRange(1, 5))
+		}
 		must(t, log.SetUint64([]byte("CurrentTerm"), 4))
 		sink, err := snapshots.Create(1, 5, 3, raft.Configuration{}, 1, nil)
 		must(t, err)
