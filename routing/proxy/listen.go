@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -64,7 +65,8 @@ func (x *exchange) listen() (again, isDone bool) {
 	}
 
 	if l.socket == nil && bytes.HasPrefix(response, noContent) {
-		defer listener.End(x.p.life, durablekeys.ByProgram) // it takes long in an outage
+		life := x.p.life
+		x.p.wg.Go(func() { listener.End(life, durablekeys.ByProgram) }) // it takes long in an outage
 		return x.replyTurn(l.withSharingFields(response)), true
 	}
 
@@ -144,7 +146,7 @@ func (l *keyListener) serve(response []byte) durablekeys.Reason {
 		o, run = l.socket.Outlet, func() { l.socket.Serve(l.take) }
 		l.conn.begin(head, framingAsIs)
 	case l.conn != nil:
-		defer l.conn.conn.closeIfVanished(new(socket.AckLimit))()
+		l.conn.conn.closeIfVanished(new(socket.AckLimit)) // the connection ends with the stream
 		events := outlet.NewEvents(l.conn, x.claim)
 		o, run = events.Outlet, func() { l.conn.serveEvents(events) }
 		l.conn.beginEvents(head)
@@ -212,15 +214,17 @@ func (l *keyListener) sharingFields() (fields [][2]string) {
 	return fields
 }
 
-// withSharingFields returns a response with those of the sharing fields that its program has not set itself.
+// withSharingFields returns a response without a body in which the sharing fields replace the program's own.
 func (l *keyListener) withSharingFields(response []byte) []byte {
-	head := bytes.TrimSuffix(slices.Clone(response), []byte("\r\n")) // it has no body
+	lines := strings.Split(strings.TrimSpace(string(response)), "\r\n")
 	for _, field := range l.sharingFields() {
-		if !bytes.Contains(bytes.ToLower(head), bytes.ToLower([]byte("\n"+field[0]+":"))) {
-			head = append(head, field[0]+": "+field[1]+"\r\n"...)
-		}
+		lines = slices.DeleteFunc(lines, func(line string) bool {
+			name, _, _ := strings.Cut(line, ":")
+			return strings.EqualFold(name, field[0])
+		})
+		lines = append(lines, field[0]+": "+field[1])
 	}
-	return append(head, "\r\n"...)
+	return []byte(strings.Join(lines, "\r\n") + "\r\n\r\n")
 }
 
 // addField replaces the fields of a name.
