@@ -170,11 +170,16 @@ func (c *cleaner) oldest() (oldest *shard) {
 		if n == 0 {
 			return
 		}
-		if at == 0 || cmp.Or(cmp.Compare(n, at), cmp.Compare(s.id.Keyspace, oldest.id.Keyspace), cmp.Compare(s.id.Place(), oldest.id.Place())) < 0 {
+		if at == 0 || cmp.Or(cmp.Compare(n, at), compareIDs(s, oldest)) < 0 {
 			oldest, at = s, n
 		}
 	})
 	return oldest
+}
+
+// compareIDs orders shards whose oldest records are the same, so that each round of rewrites takes them in one order.
+func compareIDs(a, b *shard) int {
+	return cmp.Or(cmp.Compare(a.id.Keyspace, b.id.Keyspace), cmp.Compare(a.id.Place(), b.id.Place()))
 }
 
 // trim drops the records that nobody needs. What took their place is on the disk before.

@@ -462,7 +462,9 @@ func (er *eraser) needing(mark uint64) []*shard {
 			oldest[s] = record
 		}
 	})
-	return slices.SortedFunc(maps.Keys(oldest), func(a, b *shard) int { return cmp.Compare(oldest[a], oldest[b]) })
+	return slices.SortedFunc(maps.Keys(oldest), func(a, b *shard) int {
+		return cmp.Or(cmp.Compare(oldest[a], oldest[b]), compareIDs(a, b))
+	})
 }
 
 // complete records a pass that has left no value which was deleted before it began.
