@@ -78,6 +78,27 @@ func (c *Cluster) receive(ctx context.Context, rpc raft.RPC) any {
 	}
 }
 
+// ErrDeposed refuses a message of an earlier term.
+var ErrDeposed = errDeposed
+
+// SendUnderTerm sends each kind of a leader's message to a node, as Raft does, and returns the errors.
+func (c *Cluster) SendUnderTerm(term uint64, to string) map[string]error {
+	trans, id, address := c.consensus.trans, raft.ServerID(to), raftAddress(to)
+	req := &raft.AppendEntriesRequest{RPCHeader: header(c.cfg.Name), Term: term, LeaderCommitIndex: 1}
+	snapshot := &raft.InstallSnapshotRequest{RPCHeader: header(c.cfg.Name), Term: term}
+
+	pipeline, err := trans.AppendEntriesPipeline(id, address)
+	if err == nil {
+		defer pipeline.Close()
+		_, err = pipeline.AppendEntries(req, new(raft.AppendEntriesResponse))
+	}
+	return map[string]error{
+		"pipeline": err,
+		"append":   trans.AppendEntries(id, address, req, new(raft.AppendEntriesResponse)),
+		"snapshot": trans.InstallSnapshot(id, address, snapshot, new(raft.InstallSnapshotResponse), new(bytes.Buffer)),
+	}
+}
+
 // CopySnapshot gives a stopped node the newest snapshot of another, as if it had crashed while it installed that.
 func CopySnapshot(to, from Config) error {
 	source, err := NewDirStorage(from.DataDir, from.LogStore, from.Logger).Open()

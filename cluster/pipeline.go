@@ -13,7 +13,7 @@ func (t *raftTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAd
 		return nil, err
 	}
 	observed := newPipeline(inner, &t.wg, func(f raft.AppendFuture) { t.acknowledged(id, f.Request(), f.Response()) })
-	return &pacedPipeline{AppendPipeline: observed, pacer: t.pacer, to: string(id)}, nil
+	return &pacedPipeline{AppendPipeline: termPipeline{observed, t}, pacer: t.pacer, to: string(id)}, nil
 }
 
 // pipeline wraps the library's append pipeline and closes it after the first

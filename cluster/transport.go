@@ -373,6 +373,9 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 			return err
 		}
 	}
+	if err := t.checkTerm(req.Term); err != nil {
+		return err
+	}
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if heartbeat && err == nil {
