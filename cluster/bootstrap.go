@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -38,8 +39,9 @@ type gatekeeper interface {
 //	   │  └──────one refuses, or is silent───┘                                     │
 //	   └─promised to the asker (others) ────the asker says so, or Raft arrives────┘
 //
-// A node promises itself to one set of founders only, and to none once it has a
-// log. So two sets of founders can never both get all their promises.
+// A node promises itself to one set of founders at a time, and to none once it has a
+// log. So two sets of founders can never both get all their promises. A promise ends with
+// the attempt that has failed, or two askers could each keep a node that the other needs.
 type founding struct {
 	*process
 	raft   raftFounder
@@ -47,12 +49,15 @@ type founding struct {
 	door   gatekeeper
 	writes writer
 
+	// needsPromises is true during this node's own attempt, and for good once that has all its promises.
+	needsPromises atomic.Bool
+
 	mu       sync.Mutex
-	promised founders // the zero value before the first promise
+	promised *founders // a new pointer for each promise, and an empty set before the first
 }
 
 func newFounding(p *process, r raftFounder, peers caller, door gatekeeper, w writer) *founding {
-	return &founding{process: p, raft: r, peers: peers, door: door, writes: w}
+	return &founding{process: p, raft: r, peers: peers, door: door, writes: w, promised: &founders{}}
 }
 
 // founders is the set of nodes that an asker proposes as the first voters.
@@ -131,12 +136,12 @@ func (f *founding) tryBootstrap(ctx context.Context) string {
 // bootstrapWith collects the promises of all founders and then tells them to
 // begin. It returns the reason when it fails.
 func (f *founding) bootstrapWith(ctx context.Context, set founders) string {
-	if err := f.promiseTo(ctx, set); err != nil {
-		return err.Error()
-	}
-	if why := f.askFounders(ctx, set, callPrepare); why != "" {
+	f.needsPromises.Store(true)
+	if why := f.collectPromises(ctx, set); why != "" {
+		f.needsPromises.Store(false)
 		return why
 	}
+
 	if err := f.bootstrapLog(set); err != nil {
 		return err.Error()
 	}
@@ -145,6 +150,14 @@ func (f *founding) bootstrapWith(ctx context.Context, set founders) string {
 	// No other node can have been elected: campaign without waiting for a timeout.
 	f.raft.campaign(ctx)
 	return ""
+}
+
+// collectPromises asks all founders for their promises, this node first, and returns the first refusal.
+func (f *founding) collectPromises(ctx context.Context, set founders) string {
+	if err := f.promiseTo(ctx, set); err != nil {
+		return err.Error()
+	}
+	return f.askFounders(ctx, set, callPrepare)
 }
 
 // askFounders sends a message to the other founders and returns the first
@@ -177,6 +190,11 @@ func (f *founding) serveBootstrap(_ context.Context, set founders) (rpc.None, er
 	return rpc.None{}, f.bootstrapLog(set)
 }
 
+// serveGaveUp reports whether all attempts of this node have failed.
+func (f *founding) serveGaveUp(context.Context, rpc.None) (bool, error) {
+	return !f.needsPromises.Load(), nil
+}
+
 // promiseTo promises this node to a set of founders, or returns why it cannot.
 func (f *founding) promiseTo(ctx context.Context, set founders) error {
 	names := set.names()
@@ -192,15 +210,15 @@ func (f *founding) promiseTo(ctx context.Context, set founders) error {
 		return refuse("is not one of %s", strings.Join(names, ", "))
 	}
 	bound := f.promise()
-	if bound.Members != nil && !slices.Equal(bound.names(), names) && bound.Asker != set.Asker && f.lives(ctx, bound.Asker, bound.Inc) {
+	if bound.Members != nil && !slices.Equal(bound.names(), names) && bound.Asker != set.Asker && f.binds(ctx, bound) {
 		return refuse("has already agreed to bootstrap with %s", strings.Join(bound.names(), ", "))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.promised.Asker != bound.Asker || f.promised.Inc != bound.Inc {
+	if f.promised != bound {
 		return refuse("has just agreed to bootstrap with %s", strings.Join(f.promised.names(), ", "))
 	}
-	if f.promised = set; set.Asker == f.cfg.Name {
+	if f.promised = &set; set.Asker == f.cfg.Name {
 		f.self.on(asksItself)
 	} else {
 		f.self.on(promises)
@@ -209,19 +227,25 @@ func (f *founding) promiseTo(ctx context.Context, set founders) error {
 }
 
 // promise returns the founders to whom this node has promised itself.
-func (f *founding) promise() founders {
+func (f *founding) promise() *founders {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.promised
 }
 
-// lives reports whether the process with an incarnation still answers.
-func (f *founding) lives(ctx context.Context, name string, inc uint64) bool {
-	if name == f.cfg.Name {
-		return inc == f.cfg.Incarnation
+// binds reports whether a promise still holds: its asker's process responds, and has not reported that it gave up.
+func (f *founding) binds(ctx context.Context, set *founders) bool {
+	if set.Asker == f.cfg.Name {
+		return f.needsPromises.Load()
 	}
-	now, err := f.peers.probe(ctx, f.cfg.Timing.PeerTimeout, name)
-	return err == nil && now.Inc == inc
+
+	now, err := f.peers.probe(ctx, f.cfg.Timing.PeerTimeout, set.Asker)
+	if err != nil || now.Inc != set.Inc {
+		return false
+	}
+
+	gaveUp, err := callGaveUp.Ask(ctx, sendWithin(f.peers, f.cfg.Timing.PeerTimeout), set.Asker, rpc.None{})
+	return err != nil || !gaveUp
 }
 
 // bootstrapLog begins this node's log with the founders' configuration. The entry

@@ -20,6 +20,8 @@ var (
 	// callPrepare asks a founder for its promise, and callBootstrap tells it to begin.
 	callPrepare   = rpc.Call[founders, rpc.None]{Name: methodPrepare}
 	callBootstrap = rpc.Call[founders, rpc.None]{Name: methodBootstrap}
+	// callGaveUp asks the node that has collected a promise whether its attempt has failed.
+	callGaveUp = rpc.Call[rpc.None, bool]{Name: methodGaveUp}
 )
 
 // sendWithin returns the sender that gives each call a time limit; 0 leaves it to the context.

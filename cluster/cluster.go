@@ -95,6 +95,7 @@ func Open(cfg Config) (*Cluster, error) {
 	callBye.Serve(c, c.presence.serveBye)
 	callPrepare.Serve(c, founding.servePrepare)
 	callBootstrap.Serve(c, founding.serveBootstrap)
+	callGaveUp.Serve(c, founding.serveGaveUp)
 	for _, method := range []string{methodLeave, methodRemove, methodRenew, methodReset} {
 		c.Handle(method, c.members.serveRequest(method))
 	}

@@ -300,6 +300,24 @@ func TestDataDirectoryInUseIsRefused(t *testing.T) {
 	}
 }
 
+func TestAFailedAttemptToBootstrapFreesItsPromises(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f := newFleet(t, 4, func(c *cluster.Config) { c.BootstrapExpect = 3 })
+		first, asker, refuser := f.nodes[0], f.nodes[1], f.nodes[3]
+		refuser.cfg.BootstrapExpect = 5
+
+		f.start(f.nodes[1:]...)
+		f.until("n2 has the promises of itself and n3, and not of n4", func() bool {
+			return strings.Contains(asker.Status().Problem, "expects 5 nodes")
+		})
+		<-time.After(time.Second)
+
+		f.start(first)
+		leader := f.leader()
+		f.until("all have joined", func() bool { return len(leader.Configured()) == 4 })
+	})
+}
+
 func TestDifferentExpectationsAreSaid(t *testing.T) { virtual(t, testDifferentExpectationsAreSaid) }
 
 func testDifferentExpectationsAreSaid(t *testing.T) {

@@ -49,6 +49,7 @@ const (
 	methodBye       = "gossip.bye"
 	methodPrepare   = "boot.prepare"
 	methodBootstrap = "boot.found"
+	methodGaveUp    = "boot.gaveup"
 )
 
 // peers is this node's end of the peer port.
