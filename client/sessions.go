@@ -95,13 +95,7 @@ func (c *Client) DeleteSession(ctx context.Context, group, session string, opts 
 
 // SessionStats counts a group's sessions.
 func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option) (*SessionStats, error) {
-	stats, err := c.get[SessionStats](ctx, path("groups", group, "sessions"), opts)
-	if err != nil {
-		return nil, err
-	}
-
-	stats.fillBothNames()
-	return stats, nil
+	return c.get[SessionStats](ctx, path("groups", group, "sessions"), opts)
 }
 
 // GetSessionData reads the data of a sticky or shared session.

@@ -105,10 +105,6 @@ type SessionStats struct {
 	Sessions int `json:"sessions"`
 	// Orphaned is the number of sessions whose instance has terminated and that have not been moved yet.
 	Orphaned int `json:"orphaned"`
-	// Homeless has the same value as Orphaned.
-	//
-	// Deprecated: Use Orphaned.
-	Homeless int `json:"homeless"`
 	SessionTotals
 	// Slots lists the session counts by instance incarnation.
 	Slots []SlotStats `json:"slots"`
@@ -144,6 +140,5 @@ func (s *Set) Stats(serves func(Owner) bool) SessionStats {
 			stats.Orphaned += int(slot.count)
 		}
 	}
-	stats.Homeless = stats.Orphaned
 	return stats
 }
