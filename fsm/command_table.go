@@ -107,6 +107,8 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[ReleaseShards](),
 	entry[RecordOutages](),
 	entry[RenewShardEpochs](),
+	entry[InitErasures](),
+	entry[RecordErasures](),
 	entry[PinShard]().audited(always),
 	entry[UnpinShard]().audited(always),
 	entry[AttachStore](),

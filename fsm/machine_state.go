@@ -82,6 +82,9 @@ type State struct {
 	// PoolMachines are keyed by ID.
 	PoolMachines Table[PoolMachine]
 
+	erasureRecord Table[erasureRecord] // see ErasuresAfter
+	erasedKeys    Table[erasedKey]
+
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
 	unknown []section
@@ -129,6 +132,8 @@ func NewState() *State {
 		ACMEAccounts:     newTable(&acmeAccountTable),
 		Maintenances:     newTable(&maintenanceTable),
 		PoolMachines:     newTable(&poolMachineTable),
+		erasureRecord:    newTable(&erasureRecordTable),
+		erasedKeys:       newTable(&erasedKeyTable),
 	}
 	for _, k := range kinds {
 		k.makeTable(s)
@@ -202,6 +207,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
 		table.Of(&s.VolumeSets), table.Of(&s.Crons), table.Of(&s.BackupSchedules), table.Of(&s.NodePools), table.Of(&s.PoolMachines),
 		table.Of(&s.manualLaunches), table.Of(&s.settingsSpans),
+		table.Of(&s.erasureRecord), table.Of(&s.erasedKeys),
 	})
 	for _, k := range laterKinds {
 		all = append(all, k.rows(s))

@@ -88,6 +88,7 @@ func (s *State) keep(of *State) {
 	s.settingsSpans = newTable(&settingsSpanTable) // another history has other revisions
 	s.VolumeSets = of.VolumeSets                   // see mergeRestoredVolumes
 	s.PoolMachines = of.PoolMachines
+	s.erasureRecord, s.erasedKeys = of.erasureRecord, of.erasedKeys // no restore undoes an erasure
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
@@ -95,11 +96,12 @@ func (s *State) keep(of *State) {
 
 // ForBackup returns the state without what says who is let in: a restore would not take it,
 // and with an old key it would be of use to a thief. In place of the cluster's keys it has
-// those that only a recovery key opens; nil for none.
+// those that only a recovery key opens; nil for none. It also lacks the record of erasures, with its secret.
 func (s *State) ForBackup(recovery *KeyChain) *State {
 	b, none := s.WithoutCopies().fork(), NewState()
 	b.Members, b.KeyChains, b.Invitations, b.Tokens = none.Members, none.KeyChains, none.Invitations, none.Tokens
 	b.ACMEAccounts = none.ACMEAccounts
+	b.erasureRecord, b.erasedKeys = none.erasureRecord, none.erasedKeys
 	if recovery != nil {
 		(&Tx{State: b}).put(&b.KeyChains, recovery)
 	}

@@ -21,8 +21,8 @@ type ShardRoute struct {
 	Durable bool `json:"durable,omitempty"`
 	// Alarms has the settings for the alarms of durable keys. With turns, its timeout and concurrency cover messages too.
 	Alarms Alarms `json:"alarms,omitzero"`
-	// IdempotencyTTL is for how long a turn's response is kept for a request that repeats its Idempotency-Key; 10m by
-	// default, and at most 30 days. The responses take memory, as the keys do.
+	// IdempotencyTTL is for how long, outages excluded, a repeated Idempotency-Key gets the first response; at most 30 days.
+	// Without it, that is 10m, and up to a day more while the store has capacity. The responses take memory, as the keys do.
 	IdempotencyTTL Duration `json:"idempotencyTTL,omitzero"`
 	// Senders names up to 64 other groups whose turns may send messages to these keys; none by default. The program gets
 	// them if its version handles "groups". It requires feature level 16.
