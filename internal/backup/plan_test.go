@@ -48,7 +48,10 @@ func TestNewerDurableKeysAreRefusedWithoutTheState(t *testing.T) {
 	}
 
 	const older, newer = fsm.LevelTurns - 1, fsm.LevelTurns
-	for _, c := range []struct{ saved, live int }{{older, older}, {older, newer}, {newer, newer}, {newer, older}, {fsm.LevelProducts, newer}, {newer, fsm.LevelProducts}} {
+	for _, c := range []struct{ saved, live int }{
+		{older, older}, {older, newer}, {newer, newer}, {newer, older}, {fsm.LevelProducts, newer}, {newer, fsm.LevelProducts},
+		{fsm.LevelDefaults, fsm.LevelProducts}, {fsm.LevelProducts, fsm.LevelDefaults},
+	} {
 		b := &archive.Contents{State: bankAt(c.saved)}
 		b.Summary = client.BackupSummary{ID: "b", ClusterID: "c", CreatedAt: savedAt, Parts: []client.BackupPart{{Name: "keyspace/bank-data"}}}
 

@@ -274,6 +274,9 @@ func (v *saver) finish(ctx context.Context) error {
 	if !bytes.Equal(recoveryKeyOf(end), recoveryKeyOf(v.state)) {
 		return fsm.Errorf(fsm.Conflict, "backup", "", "was not saved, because the recovery key was replaced meanwhile").WithHint("save it again")
 	}
+	if end.Level() != v.state.Level() { // its keys may have entries that the level of its state does not know
+		return fsm.Errorf(fsm.Conflict, "backup", "", "was not saved, because the feature level was raised meanwhile").WithHint("save it again")
+	}
 
 	v.Summary.Revision = end.Revision()
 	return v.file.Finish(&v.Trailer)

@@ -136,3 +136,24 @@ func TestKeyThatCannotBeRestoredFailsOnlyItsKeyspace(t *testing.T) {
 		}
 	})
 }
+
+// Its keys could have entries that a cluster at the level of its state cannot read.
+func TestABackupThatSpansARaiseOfTheLevelFails(t *testing.T) {
+	c := fsmtest.New()
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelProducts})
+	secured := &risingCluster{securedCluster: securedCluster{Cluster: c, key: peer.NewSecret()}}
+	service := backup.New(backup.Config{Cluster: secured, Artifacts: secured, Log: slog.New(slog.DiscardHandler)})
+
+	summary, err := service.Save(t.Context(), io.Discard, client.BackupOptions{}, nil)
+	if summary != nil || fsm.KindOf(err) != fsm.Conflict {
+		t.Errorf("got %+v: %v", summary, err)
+	}
+}
+
+// risingCluster raises its level while its state is being saved.
+type risingCluster struct{ securedCluster }
+
+func (c *risingCluster) StateToSave(_ context.Context, s *fsm.State) (*fsm.State, error) {
+	c.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+	return s, nil
+}
