@@ -38,6 +38,8 @@ type Details struct {
 type Alarm struct {
 	// ID is the revision that set the alarm.
 	ID uint64
+	// TurnID is the ID of its turn. It is "" if the alarm was set below feature level 17, or by the storage protocol.
+	TurnID string
 	// At is the time for which it was set, and NextTry when it is, or was, due for its next delivery.
 	At, NextTry time.Time
 	// IsRinging says that its deliveries have begun. The program no longer sees it then.

@@ -30,7 +30,7 @@ const StatusNoTasks = 10
 
 // Task is one that a turn starts.
 type Task struct {
-	// ID is set by the turn's commit.
+	// ID is random, or derives from the turn's ID. Package entries sets it.
 	ID       string
 	Name     string
 	JSON     []byte

@@ -135,7 +135,7 @@ type Run struct {
 
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
 type Message struct {
-	// ID is set by the turn's commit.
+	// ID is random, or derives from the turn's ID. Package entries sets it.
 	ID string
 	// Group is the receiver's; "" for the sender's own.
 	Group string

@@ -73,7 +73,7 @@ func (k *key) changeAlarm(c *durablekeys.AlarmChange) error {
 // newAlarm returns an alarm for a calendar time, or for the cluster's time at which a delay ends. Programs read both
 // back as calendar times. An alarm in the past does not overtake those that are waiting.
 func (k *key) newAlarm(at time.Time, isDelay bool) alarm {
-	a := alarm{id: k.head.revision, at: at.UnixMilli(), nextTry: max(at.UnixMilli(), k.now.UnixMilli())}
+	a := alarm{id: k.head.revision, at: at.UnixMilli(), nextTry: max(at.UnixMilli(), k.now.UnixMilli()), turn: k.alarmTurn}
 
 	switch offset := k.shard.ClockOffset(); {
 	case isDelay:

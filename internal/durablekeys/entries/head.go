@@ -28,6 +28,8 @@ type alarm struct {
 	// Until the alarm rings, nextTry is then only its next check.
 	followsCalendar bool
 	crashes         durablekeys.Crashes
+	// turn is the ID of its turn. It is zero for an alarm that was set below feature level 17, or by the storage protocol.
+	turn turnID
 }
 
 const (
@@ -36,9 +38,12 @@ const (
 	headSize   = 1 + 8 + 4 + 4
 	alarmSize  = 8 + 8 + 8 + 4 + 2 + 1
 	// One with a generation or crashes, from feature level 15, has longFormat and ends with extraSize further bytes.
-	longFormat  = 2
-	extraSize   = 8 + 4 + 1
-	maxHeadSize = headSize + alarmSize + extraSize
+	longFormat = 2
+	extraSize  = 8 + 4 + 1
+	// One whose alarm has a turn ID, from feature level 17, has turnIDFormat. It has all of the above, and then that ID.
+	turnIDFormat = 3
+	turnIDSize   = len(turnID{})
+	maxHeadSize  = headSize + alarmSize + extraSize + turnIDSize
 )
 
 // The bits of an alarm's last byte.
@@ -52,16 +57,24 @@ var order = binary.BigEndian
 func (h head) isEmpty() bool { return h.count == 0 && h.alarm.id == 0 }
 
 func (h head) append(b []byte) []byte {
-	if h.generation == 0 && h.alarm.crashes.Count == 0 {
-		return h.appendFields(append(b, headFormat))
+	switch {
+	case !h.alarm.turn.isZero():
+		b = h.appendFields(append(b, turnIDFormat))
+		return append(h.appendExtra(b), h.alarm.turn[:]...)
+	case h.generation != 0 || h.alarm.crashes.Count != 0:
+		return h.appendExtra(h.appendFields(append(b, longFormat)))
 	}
+	return h.appendFields(append(b, headFormat))
+}
 
-	b = order.AppendUint64(h.appendFields(append(b, longFormat)), h.generation)
+// appendExtra appends the generation and the crashes.
+func (h head) appendExtra(b []byte) []byte {
+	b = order.AppendUint64(b, h.generation)
 	b = order.AppendUint32(b, uint32(h.alarm.crashes.Release))
 	return append(b, byte(h.alarm.crashes.Count))
 }
 
-// appendFields appends what both formats have.
+// appendFields appends what all formats have.
 func (h head) appendFields(b []byte) []byte {
 	b = order.AppendUint64(b, h.revision)
 	b = order.AppendUint32(b, uint32(h.count))
@@ -96,8 +109,14 @@ func appendFlag(b []byte, isSet bool) []byte {
 }
 
 func parseHead(b []byte) (head, error) {
+	var turn turnID
+	hasTurnID := len(b) == maxHeadSize && b[0] == turnIDFormat
+	if hasTurnID {
+		b, turn = b[:len(b)-turnIDSize], turnID(b[len(b)-turnIDSize:])
+	}
+
 	var extra []byte
-	if len(b) > extraSize && b[0] == longFormat {
+	if hasTurnID || (len(b) > extraSize && b[0] == longFormat) {
 		b, extra = b[:len(b)-extraSize], b[len(b)-extraSize:]
 	}
 	if (len(b) != headSize && len(b) != headSize+alarmSize) || (b[0] != headFormat && extra == nil) {
@@ -109,7 +128,7 @@ func parseHead(b []byte) (head, error) {
 		h.alarm = alarm{
 			id: order.Uint64(b), at: int64(order.Uint64(b[8:])), nextTry: int64(order.Uint64(b[16:])),
 			failures: order.Uint32(b[24:]), lastStatus: order.Uint16(b[28:]),
-			isRinging: b[30]&ringingBit != 0, followsCalendar: b[30]&calendarBit != 0,
+			isRinging: b[30]&ringingBit != 0, followsCalendar: b[30]&calendarBit != 0, turn: turn,
 		}
 	}
 	if extra != nil {
@@ -127,7 +146,7 @@ func (h head) summary(key string) durablekeys.Summary {
 	s := durablekeys.Summary{Key: key, Revision: h.revision, Count: h.count, Bytes: h.bytes}
 	if a := h.alarm; a.id != 0 {
 		s.Alarm = durablekeys.Alarm{
-			ID: a.id, At: time.UnixMilli(a.at).UTC(), NextTry: time.UnixMilli(a.nextTry).UTC(),
+			ID: a.id, TurnID: a.turn.String(), At: time.UnixMilli(a.at).UTC(), NextTry: time.UnixMilli(a.nextTry).UTC(),
 			IsRinging: a.isRinging, Failures: int(a.failures), LastStatus: int(a.lastStatus), Crashes: a.crashes,
 		}
 	}

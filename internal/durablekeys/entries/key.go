@@ -57,6 +57,8 @@ type key struct {
 	head, was head
 	isStored  bool
 	result    Result
+	// alarmTurn is the turn ID for an alarm that the request sets.
+	alarmTurn turnID
 }
 
 // Apply carries out a request that has passed [Request.Check], for the key whose head has a name. After an error, it has
@@ -92,6 +94,9 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		}
 		return k.result, err
 	case Repair:
+		if r.StoresTurnID {
+			k.alarmTurn = randomTurnID()
+		}
 		err = k.repair(r.Repair, r.StartBy)
 		return k.result, err
 	case Sweep:

@@ -39,6 +39,10 @@ type Effects struct {
 	Close      []string
 	Accepts    bool
 	Attachment []byte
+
+	// [Turn.AssignIDs] sets these. alarmTurn is for the new alarm, and hasDerivedIDs concerns Send and Tasks.
+	alarmTurn     turnID
+	hasDerivedIDs bool
 }
 
 // IsEmpty reports whether there are none.
@@ -48,6 +52,8 @@ func (e *Effects) IsEmpty() bool {
 
 // schedule stores the work that a turn asks for, apart from its alarm.
 func (t *Turn) schedule(k *key, e *Effects) error {
+	e.drawIDs()
+
 	trace := t.StoredTrace
 	storesTrace := trace != "" && len(e.Send)+len(e.Tasks) > 0
 	if storesTrace && k.shard.IsFull() { // it could turn a turn that frees memory into one that takes some

@@ -2,8 +2,6 @@ package entries
 
 import (
 	"cmp"
-	"crypto/rand"
-	"encoding/hex"
 	"slices"
 	"strings"
 	"time"
@@ -51,19 +49,11 @@ func (s share) check(o outbox) error {
 	return fsm.Errorf(fsm.Exhausted, "", "", "the key would have %d waiting messages of %d bytes; at most %d messages and %d bytes are allowed", o.count, o.bytes, count, bytes)
 }
 
-// newID returns the ID of a new message or task.
-func newID() string {
-	var id [idLength / 2]byte
-	_, _ = rand.Read(id[:]) // never fails
-	return hex.EncodeToString(id[:])
-}
-
-// send gives messages their IDs, and puts them into the key's outbox.
+// send puts messages, which have their IDs, into the key's outbox.
 func (k *key) send(messages []durablekeys.Message, allowed share, trace durablekeys.Trace) error {
 	o := k.loadOutbox()
 	o.count += len(messages)
-	for n, m := range messages {
-		messages[n].ID = newID()
+	for _, m := range messages {
 		o.bytes += len(m.JSON)
 	}
 	if err := allowed.check(o); err != nil {

@@ -34,7 +34,7 @@ func receiverID(group, key string) ReceiverID {
 	return ReceiverID(hex.EncodeToString(sum[:16]))
 }
 
-// MessageID is random, and has idLength hexadecimal digits.
+// MessageID has idLength hexadecimal digits. It is random, or derives from the turn that sent the message; see ids.go.
 type MessageID string
 
 const idLength = 32

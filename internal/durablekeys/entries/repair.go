@@ -270,9 +270,12 @@ func (r *repair) delete() error {
 	return nil
 }
 
-// ringAlarm keeps the ID of an alarm that has begun to ring, because the ID of its turns derives from it.
+// ringAlarm makes the alarm due, and keeps the ID of its turn, from which those of its tasks derive. An alarm without a stored
+// turn ID keeps that ID only if it is due already.
 func (r *repair) ringAlarm() (err error) {
 	a := &r.k.head.alarm
+	isDue := !a.followsCalendar && a.nextTry <= r.k.now.UnixMilli()
+
 	switch {
 	case a.id == 0:
 		return errNoAlarm()
@@ -282,6 +285,10 @@ func (r *repair) ringAlarm() (err error) {
 		a.nextTry = r.k.now.UnixMilli()
 		a.crashes = durablekeys.Crashes{}
 		err = r.k.save()
+	case !a.turn.isZero():
+		r.k.alarmTurn = a.turn
+		err = r.write(nil, &durablekeys.AlarmChange{})
+	case isDue && !r.k.alarmTurn.isZero(): // a write would give it a random turn ID
 	default:
 		err = r.write(nil, &durablekeys.AlarmChange{})
 	}

@@ -65,7 +65,7 @@ func (r TaskRef) ReadResult(shard Shard, now time.Time) (*Task, Result, error) {
 
 // find implements [Cause]. Its error has the kind Moved.
 func (t *Task) find(k *key) (response string, isDone bool, err error) {
-	if _, exists := k.shard.Get(k.taskName(t.ID)); !exists {
+	if !k.hasTask(t.ID) {
 		return "", false, errNoResult()
 	}
 	return "", false, nil

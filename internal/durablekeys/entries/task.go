@@ -59,6 +59,12 @@ type Task struct {
 
 func (k *key) taskName(id string) string { return taskKind + tagOf(k.name) + id }
 
+// hasTask reports whether the key has a task with an ID, or its result.
+func (k *key) hasTask(id string) bool {
+	_, exists := k.shard.Get(k.taskName(id))
+	return exists
+}
+
 func (t *Task) bodyName() string { return taskBodyKind + tagOf(t.k.name) + t.ID }
 
 func (t *Task) resultName() string { return t.bodyName() + "=" }

@@ -45,7 +45,7 @@ func (t *Turn) commitTasks(k *key, e *Effects, trace durablekeys.Trace) error {
 
 	was := k.loadTaskCount()
 	if len(e.Cancel) > 0 && was.count > 0 {
-		if err := k.cancelTasks(e.Cancel); err != nil {
+		if err := k.cancelTasks(e); err != nil {
 			return err
 		}
 	}
@@ -55,9 +55,10 @@ func (t *Turn) commitTasks(k *key, e *Effects, trace durablekeys.Trace) error {
 		c.count--
 		c.bytes -= result.bodySize
 	}
-	for n, task := range e.Tasks {
-		task.ID = newID()
-		e.Tasks[n] = task
+	for _, task := range e.Tasks {
+		if e.hasDerivedIDs && k.hasTask(task.ID) { // a message has taken effect twice, and both turns share the task and its result
+			continue
+		}
 		k.startTask(task, *t.Process, trace)
 		c.count++
 		c.bytes += len(task.JSON)
@@ -84,13 +85,18 @@ func (t *Turn) checkTaskCount(k *key, was, c taskCount) error {
 	return fsm.Errorf(fsm.Exhausted, "", "", "the key would have %d unfinished tasks of %d bytes; at most %d tasks and %d bytes are allowed", c.count, c.bytes, count, bytes)
 }
 
-func (k *key) cancelTasks(names []string) error {
+// cancelTasks cancels the stored tasks that a reply names, except those that the reply itself starts.
+func (k *key) cancelTasks(e *Effects) error {
 	return k.eachTask("", func(t *Task) bool {
-		if !t.IsEnded && slices.Contains(names, t.Name) {
+		if !t.IsEnded && slices.Contains(e.Cancel, t.Name) && !e.starts(t.ID) {
 			t.end("", cancelled)
 		}
 		return true
 	})
+}
+
+func (e *Effects) starts(id string) bool {
+	return e.hasDerivedIDs && slices.ContainsFunc(e.Tasks, func(task durablekeys.Task) bool { return task.ID == id })
 }
 
 func (k *key) startTask(task durablekeys.Task, by Process, trace durablekeys.Trace) {

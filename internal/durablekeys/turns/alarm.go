@@ -106,15 +106,21 @@ func (d *alarmDelivery) send(ctx context.Context, isLast bool) (status int, err 
 		})
 	}
 
-	t := &turn{
-		Turn: entries.Turn{Key: key, Cause: entries.RingingAlarm(d.alarm.ID)}, cfg: &d.cfg, group: group, ticket: d.ticket, arrived: d.ticket.Entered,
-		id:     derivedID(group, key, d.ticket.Kind, strconv.FormatUint(d.alarm.ID, 10), strconv.FormatInt(d.alarm.At.UnixMilli(), 10)),
-		fields: turnjson.ScheduledFields(d.ticket.Kind, "null"), failingSince: failingSince,
-	}
+	t := d.scheduledTurn(d.job, d.ticket, "")
+	t.Cause, t.id = entries.RingingAlarm(d.alarm.ID), d.turnID()
+	t.fields, t.failingSince = turnjson.ScheduledFields(d.ticket.Kind, "null"), failingSince
 	if err := d.finish(ctx, t, t.run(ctx)); err != nil {
 		return 0, err
 	}
 	return t.status, nil
+}
+
+// turnID returns the ID of the alarm's turn, which is the same in each run and after a restore.
+func (d *alarmDelivery) turnID() string {
+	if d.alarm.TurnID != "" {
+		return d.alarm.TurnID
+	}
+	return derivedID(d.job.Group, d.job.Key, d.ticket.Kind, strconv.FormatUint(d.alarm.ID, 10), strconv.FormatInt(d.alarm.At.UnixMilli(), 10))
 }
 
 // expectsTurns reports whether the instance that gets a key's next request has turns, as far as a state shows.

@@ -40,6 +40,8 @@ type world struct {
 	program atomic.Pointer[durablekeys.TurnSender]
 	// loses, if it is set, says whether the answer of a call for a key's leader is lost.
 	loses atomic.Pointer[func(key string) bool]
+	// afterRing, if it is set, is called between the ringing of an alarm and its turn.
+	afterRing atomic.Pointer[func()]
 	// freeDisk is the space that each node's disk reports.
 	freeDisk atomic.Int64
 	// lacksTasks makes the program one of a version that does not handle tasks.
@@ -106,7 +108,7 @@ func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
 func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
 	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
-	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: n.Store.DurableKeys(), Observe: w.observe}
+	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: hookedAlarms{n.Store.DurableKeys(), w}, Observe: w.observe}
 	hub := listeners.NewHub(listeners.Config{Node: name, Cluster: n, Store: keys, Caller: cfg.Caller})
 	cfg.Audience = hub
 	runner := turns.NewRunner(cfg)
