@@ -197,8 +197,8 @@ func (n *notes) durableKeys() {
 
 		isRestored := n.plan.restores(archive.Keyspace + name)
 		_, _, isUsed := n.now.DurableKeyspaces(k.Durable)
-		if isRestored && k.AlarmsPaused {
-			n.add("paceline keyspace update "+name+" --alarms-paused=false", "the alarms of group %s are paused, and so are any messages between its keys", k.Durable)
+		if isRestored {
+			n.repeatedWork(k, isUsed)
 		}
 		if isRestored && !isUsed {
 			n.add("deploy the group with --durable", "keyspace %s has the durable keys of group %s, which does not use them now", name, k.Durable)
@@ -206,6 +206,22 @@ func (n *notes) durableKeys() {
 		if !isRestored && n.plan.restores(archive.State) && !n.live.Keyspaces.Has(name) {
 			n.add("restore keyspace/"+name+" too, with --only and --again", "the durable keys of group %s were not restored, and are empty", k.Durable)
 		}
+	}
+}
+
+// repeatedWork says that the tasks, alarms and messages in a restored keyspace run again.
+func (n *notes) repeatedWork(k *fsm.Keyspace, isUsed bool) {
+	switch {
+	case k.AlarmsPaused:
+		n.add("paceline keyspace update "+k.Name+" --alarms-paused=false",
+			"the alarms of group %s are paused, and so are its messages and tasks; once they are resumed, the backup's tasks run, even those that have run since it was saved", k.Durable)
+	case isUsed:
+		n.add("", "the tasks, alarms and messages of group %s run again from the backup, even those that have run since it was saved", k.Durable)
+	}
+
+	if isUsed && n.backup.State.Level() < fsm.LevelDefaults {
+		n.add("if they charge cards or send mail, compare with the provider's records",
+			"the backup is from below feature level %d, so tasks that group %s has started since may run again under new IDs", fsm.LevelDefaults, k.Durable)
 	}
 }
 

@@ -168,7 +168,7 @@ func alarmsPaused(d *diagnosis) {
 	for name := range d.State.Groups.All() {
 		if _, data, isDurable := d.State.DurableKeyspaces(name); isDurable && data.AlarmsPaused {
 			d.report(name, time.Time{}, "unless another cluster still delivers them, resume them: paceline keyspace update "+data.Name+" --alarms-paused=false",
-				"the alarms of group %s are paused, and so are any messages between its keys; overdue ones are delivered when they are resumed", name)
+				"the alarms of group %s are paused, and so are its messages and tasks; when they are resumed, overdue ones are delivered, and the tasks run", name)
 		}
 	}
 }

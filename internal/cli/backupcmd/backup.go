@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
@@ -220,6 +221,9 @@ func confirmOnly(ctx context.Context, env *command.Env, c *client.Client, parts 
 			effect = "replaces all templates, groups, secrets and other settings. What the backup does not have is DELETED"
 		case strings.HasPrefix(part, archive.Keyspace):
 			effect = "replaces the keyspace. Its present keys are DELETED"
+			if strings.HasSuffix(part, fsm.DurableDataName("")) {
+				effect += ". If they are durable keys, the backup's tasks, alarms and messages run again"
+			}
 		case strings.HasPrefix(part, archive.Volume):
 			effect = "stops the group, and loads its files or its dump into new volumes. The present ones are kept as retired copies"
 		case strings.HasPrefix(part, archive.Secret):

@@ -149,7 +149,7 @@ func (r *restore) effects(group string, savedAt time.Time) []string {
 		"warning: a later transfer between one of these keys and another is undone on one side only",
 	}
 	if r.overdueAlarms > 0 {
-		lines = append(lines, fmt.Sprintf("warning: overdue alarms are delivered at once, even if they were handled after the backup: %d", r.overdueAlarms))
+		lines = append(lines, fmt.Sprintf("warning: overdue alarms are delivered at once, even if they were handled after the backup, and the tasks that they start get new IDs: %d", r.overdueAlarms))
 	}
 	if r.messages > 0 {
 		lines = append(lines, fmt.Sprintf("note: the messages and timers that these keys had waiting in the backup are not sent: %d; -o wide lists all", r.messages))

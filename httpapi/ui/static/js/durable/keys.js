@@ -88,7 +88,7 @@ export function durableKeys(k, draw) {
   const isOpen = !denied && choice.opened
   return h('section', { id: 'durable-keys' },
     !isOpen && [h('h2', null, 'Durable keys'), countsLine(group)],
-    k.alarmsPaused && h('div', { class: 'acts' }, h('p', { class: 'short' }, 'Alarms and messages are paused.'), resumeAlarms(k)),
+    k.alarmsPaused && h('div', { class: 'acts' }, h('p', { class: 'short' }, 'Alarms, messages and tasks are paused.'), resumeAlarms(k)),
     denied ? h('p', { class: 'none' }, `${denied} Reading keys needs a token with `, h('code', null, `--data ${k.name}:r`), '.')
       : choice.opened ? keyPage(k, choice.opened, show) : allKeys(k, choose))
 }
@@ -96,7 +96,7 @@ export function durableKeys(k, draw) {
 /** @param {Keyspace} k */
 const resumeAlarms = k => act({
   route: 'patch-keyspace', group: k.durable, label: 'Resume alarms', title: `Resume the alarms of ${k.durable}`,
-  says: () => h('p', null, 'All overdue alarms and messages are delivered at once. If another cluster still runs this service, both will act on them.'),
+  says: () => h('p', null, 'All overdue alarms and messages are delivered at once, and the waiting tasks run. If another cluster still runs this service, both will act on them.'),
   request: () => ({
     method: 'PATCH', path: `/v1/keyspaces/${k.name}`, body: { alarmsPaused: false }, cli: ['keyspace', 'update', k.name, '--alarms-paused=false'],
   }),
