@@ -31,6 +31,8 @@ const (
 	Replace Action = "replace"
 	// Delete removes a key's values and alarm, and empties the responses in its receipts.
 	Delete Action = "delete"
+	// Erase is Delete, and then records the key's hash, so that a restore leaves the key out. It needs feature level 17.
+	Erase Action = "erase"
 	// RingAlarm makes the alarm due now, also if it is parked.
 	RingAlarm Action = "ring-alarm"
 	// CancelAlarm removes the alarm.
@@ -50,6 +52,15 @@ const (
 	// DiscardTasks deletes tasks and results, so that the key gets none.
 	DiscardTasks Action = "discard-tasks"
 )
+
+// Deletes reports whether the action deletes a key whole.
+func (a Action) Deletes() bool { return a == Delete || a == Erase }
+
+// ErrForgottenErasures refuses to restore a group's keys from a backup that is older than the record of erasures.
+func ErrForgottenErasures(backup, group string) error {
+	return fsm.Errorf(fsm.Conflict, "backup", backup, "is older than the erasures that this cluster remembers, so group %s could get erased keys back", group).
+		WithHint("use a newer backup; or add --include-erased, and erase those keys again afterwards")
+}
 
 // Repair is an operator's change of a key.
 type Repair struct {

@@ -34,7 +34,7 @@ func (r *Repairer) Repair(_ context.Context, _ *fsm.Keyspace, repairs []durablek
 	results := make([]durablekeys.Repaired, len(repairs))
 	for n, repair := range repairs {
 		isShown := slices.ContainsFunc(Inspector{}.all(), func(d durablekeys.Details) bool { return d.Key == repair.Key })
-		deletesNothing := repair.Action == durablekeys.Delete && !isShown
+		deletesNothing := repair.Action.Deletes() && !isShown
 
 		switch err := entries.CheckRepair(&repair); {
 		case err != nil:

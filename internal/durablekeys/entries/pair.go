@@ -256,5 +256,9 @@ func (k *key) saveOutbox(o outbox) {
 		k.shard.Delete(k.outboxName())
 		return
 	}
-	k.shard.Put(k.outboxName(), string(appendNumbers(nil, uint64(o.count), uint64(max(0, o.bytes)))))
+	k.shard.Put(k.outboxName(), o.encode())
+}
+
+func (o outbox) encode() string {
+	return string(appendNumbers(nil, uint64(o.count), uint64(max(0, o.bytes))))
 }

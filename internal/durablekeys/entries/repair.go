@@ -102,6 +102,7 @@ var repairs = map[durablekeys.Action]func(*repair) error{
 	durablekeys.Stage:           (*repair).stage,
 	durablekeys.Replace:         (*repair).restore,
 	durablekeys.Delete:          (*repair).delete,
+	durablekeys.Erase:           (*repair).delete,
 	durablekeys.RingAlarm:       (*repair).ringAlarm,
 	durablekeys.CancelAlarm:     (*repair).cancelAlarm,
 	durablekeys.RetryMessages:   (*repair).retryMessages,

@@ -20,7 +20,7 @@ type Releaser interface {
 // It also follows a repair that has found nothing to discard, because an earlier one may have been interrupted.
 func (b batch) stopDiscarded(ctx context.Context, r *durablekeys.Repair, repairErr error) error {
 	isDiscard := r.Action == durablekeys.DiscardMessages && (repairErr == nil || fsm.KindOf(repairErr) == fsm.NotFound)
-	isDeletion := r.Action == durablekeys.Delete && repairErr == nil
+	isDeletion := r.Action.Deletes() && repairErr == nil
 	if !(isDiscard || isDeletion) || b.Cluster.State().Level() < fsm.LevelProducts { // a leader of 0.7.0 commits a released message
 		return repairErr
 	}

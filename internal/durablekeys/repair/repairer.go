@@ -51,12 +51,22 @@ func (r Repairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs []dura
 	b := batch{Repairer: r, group: data.Durable, keyspace: data.ID}
 	results := make([]durablekeys.Repaired, len(repairs))
 	cleanups := make([]cleanup, len(repairs))
+	isErased := make([]bool, len(repairs))
 	inParallel(len(repairs), func(n int) {
 		p, err := b.commit(ctx, &repairs[n])
+		isErased[n] = repairs[n].Action == durablekeys.Erase && err == nil
 		err = b.stopDiscarded(ctx, &repairs[n], err)
 		results[n] = durablekeys.Repaired{Revision: p.Revision, Messages: p.Messages, HasMore: p.HasMore, Err: err}
 		cleanups[n] = cleanup{key: repairs[n].Key, unrenewed: p.Unrenewed}
 	})
+
+	if err := b.recordErasures(ctx, repairs, isErased); err != nil {
+		for n := range results {
+			if isErased[n] {
+				results[n].Err = err
+			}
+		}
+	}
 
 	for n, err := range b.finish(ctx, cleanups) {
 		if err != nil && results[n].Err == nil {
@@ -108,6 +118,11 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	}
 	if err := checkLevel(b.Cluster.State(), r.Action); err != nil {
 		return entries.Progress{}, err
+	}
+	if r.Action == durablekeys.Erase {
+		if err := b.checkErasable(); err != nil {
+			return entries.Progress{}, err
+		}
 	}
 	if r.ToGroup == b.group {
 		r.ToGroup = ""
