@@ -112,6 +112,8 @@ type RestoreOptions struct {
 	Again bool
 	// Force permits the data of durable keys without that of the groups with which they exchange messages.
 	Force bool
+	// IncludeErased also restores the durable keys that this cluster has erased since the backup.
+	IncludeErased bool
 	// FenceAbove is a fencing number that all new ones must exceed.
 	FenceAbove uint64
 	// DryRun changes nothing, and reports what the restore would change.
@@ -207,7 +209,7 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 		"keepLive": {strconv.FormatBool(o.KeepLive)}, "again": {strconv.FormatBool(o.Again)}, "fenceAbove": {strconv.FormatUint(o.FenceAbove, 10)},
 	}
 	setGiven(query, map[string][]string{"replace": o.Replace, "only": o.Only, "loadBeforeStart": o.LoadBeforeStart, "skipDumpCheck": o.SkipDumpCheck})
-	setTrue(query, map[string]bool{"dryRun": o.DryRun, "allowUnisolated": o.AllowUnisolated, "force": o.Force})
+	setTrue(query, map[string]bool{"dryRun": o.DryRun, "allowUnisolated": o.AllowUnisolated, "force": o.Force, "includeErased": o.IncludeErased})
 	if o.As != "" {
 		query.Set("as", o.As)
 	}

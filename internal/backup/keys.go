@@ -56,16 +56,25 @@ func (r *restorer) loadKeyspaces(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if r.options.DryRun {
+		erased, err := r.erasureFilter(name)
+		if err != nil {
+			return err
+		}
+		if r.options.DryRun && erased == nil {
 			continue
 		}
 
 		if err := r.file.SkipToKeyspace(r.backup, name); err != nil {
 			return err
 		}
-		if err := r.loadKeyspace(ctx, k); err != nil {
+		load := r.loadKeyspace
+		if r.options.DryRun {
+			load = discardPages
+		}
+		if err := load(ctx, k, withoutErased(r.file, erased)); err != nil {
 			return withSuffix(err, " (while loading keyspace "+name+")")
 		}
+		r.noteErased(name, erased)
 	}
 	return nil
 }
@@ -93,7 +102,7 @@ func (r *restorer) stage(ctx context.Context, name string) (*fsm.Keyspace, error
 }
 
 // loadKeyspace gives the pages of each shard to one loader, which keeps their order.
-func (r *restorer) loadKeyspace(ctx context.Context, k *fsm.Keyspace) error {
+func (r *restorer) loadKeyspace(ctx context.Context, k *fsm.Keyspace, pages pageReader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -108,7 +117,7 @@ func (r *restorer) loadKeyspace(ctx context.Context, k *fsm.Keyspace) error {
 		})
 	}
 
-	if err := r.dealPages(ctx, k, queues); err != nil {
+	if err := r.dealPages(ctx, k, pages, queues); err != nil {
 		cancel(err)
 	}
 	for _, q := range queues {
@@ -118,11 +127,11 @@ func (r *restorer) loadKeyspace(ctx context.Context, k *fsm.Keyspace) error {
 	return context.Cause(ctx)
 }
 
-func (r *restorer) dealPages(ctx context.Context, k *fsm.Keyspace, queues []chan *archive.Page) error {
+func (r *restorer) dealPages(ctx context.Context, k *fsm.Keyspace, pages pageReader, queues []chan *archive.Page) error {
 	done := client.BackupPart{Name: archive.Keyspace + k.Staged.Name}
 	for {
 		r.progress.report("restoring", done)
-		page, err := r.file.ReadPage()
+		page, err := pages.ReadPage()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

@@ -119,7 +119,7 @@ func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error)
 		return nil, err
 	}
 
-	r.cfg.Log.Warn("restoring a backup", "backup", r.backup.Summary.ID, "parts", r.plan.restored)
+	r.cfg.Log.Warn("restoring a backup", "backup", r.backup.Summary.ID, "parts", r.plan.restored, "includeErased", r.options.IncludeErased)
 	switch {
 	case len(r.plan.named(archive.Secret)) > 0:
 		err = r.restoreSecrets(ctx)

@@ -63,6 +63,7 @@ func (h *Handlers) BackupRoutes() []*api.Route {
 				{Name: "keepLive", Kind: "boolean", Doc: "Keep the live data that replace does not name, instead of failing."},
 				{Name: "only", Kind: "string", Doc: "The parts to restore and overwrite, as in replace, or secret/NAME. Nothing else changes. It excludes replace and keepLive."},
 				{Name: "force", Kind: "boolean", Doc: "Restore durable keys without the groups with which they exchange messages. Those messages can be lost or repeated."},
+				{Name: "includeErased", Kind: "boolean", Doc: "Also restore the durable keys that this cluster has erased since the backup."},
 				{Name: "again", Kind: "boolean", Doc: "Restore the backup even if it is the one that was restored last."},
 				{Name: "fenceAbove", Kind: "integer", Doc: "A fencing number that all new revisions of keys must exceed."},
 				{Name: "dryRun", Kind: "boolean", Doc: "Change nothing, and report what the restore would change."},
@@ -146,6 +147,7 @@ func restoreOptions(c *api.Call) (o client.RestoreOptions, _ error) {
 	o = client.RestoreOptions{
 		RecoveryKey: c.Request().Header.Get(client.HeaderRecoveryKey), KeepLive: c.Query.Flag("keepLive"), Again: c.Query.Flag("again"), FenceAbove: fence,
 		DryRun: c.Query.Flag("dryRun"), As: c.Query.Get("as"), AllowUnisolated: c.Query.Flag("allowUnisolated"), Force: c.Query.Flag("force"),
+		IncludeErased: c.Query.Flag("includeErased"),
 	}
 	for name, parts := range map[string]*[]string{"replace": &o.Replace, "only": &o.Only, "loadBeforeStart": &o.LoadBeforeStart, "skipDumpCheck": &o.SkipDumpCheck} {
 		if names := c.Query.Get(name); names != "" {

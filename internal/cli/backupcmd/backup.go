@@ -165,6 +165,7 @@ func backupRestore(env *command.Env) *cobra.Command {
 		"If a dump does not load, or the group is not healthy on it, the group returns to its earlier volumes.\n" +
 		"If the node of a volume is down, make sure that the machine is really off: one that is only cut off still runs the old instance.\n" +
 		"--dry-run lists what would change. --as loads a volume into a new, isolated group, and leaves the live one alone.\n" +
+		"Durable keys that this cluster has erased since the backup are left out.\n" +
 		"If a restore is interrupted, run the same command again.\n" +
 		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP"
 
@@ -178,6 +179,7 @@ func backupRestore(env *command.Env) *cobra.Command {
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --only")
 	loadFlags(cmd, &o.LoadBeforeStart, &o.SkipDumpCheck, &o.AllowUnisolated)
 	f.BoolVar(&o.Force, "force", false, "restore durable keys without the groups with which they exchange messages, which can then be lost or repeated")
+	f.BoolVar(&o.IncludeErased, "include-erased", false, "also restore durable keys that this cluster has erased since the backup")
 	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
 	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
 	return cmd
