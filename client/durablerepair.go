@@ -28,6 +28,7 @@ type DurableChange struct {
 	KeyBase64 string `json:"keyBase64,omitempty"`
 	// Action is set (writes values), replace (gives the key exactly these values and this alarm), stage (stores a part
 	// of the values of a large replacement), delete (removes the values and the alarm, and empties the stored responses),
+	// erase (deletes the key, and keeps restores from bringing it back; from feature level 17),
 	// ring-alarm, cancel-alarm, retry-messages, discard-messages, retry-tasks, cancel-tasks, discard-tasks (deletes tasks and
 	// their results), pause (holds the messages to the key, and its alarm) or resume.
 	Action string `json:"action"`

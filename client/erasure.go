@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -51,4 +52,29 @@ type ErasurePlace struct {
 func (c *Client) EraseDeletedValues(ctx context.Context, group, id string, opts ...Option) (*Erasure, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-erasure")
 	return c.exchange[Erasure](ctx, http.MethodPost, at, nil, append([]Option{query("id", id), unkeyed}, opts...))
+}
+
+// ErasedKeysQuery asks which of some durable keys the cluster has erased.
+type ErasedKeysQuery struct {
+	// KeysBase64 are 1 to 256 base64-encoded keys.
+	KeysBase64 []string `json:"keysBase64"`
+	// After is the time of a backup's state. Only later erasures count; omitted for all erasures.
+	After time.Time `json:"after,omitzero"`
+	// AfterIndex is the log index of that state. It orders the erasures that have the same time.
+	AfterIndex uint64 `json:"afterIndex,omitempty"`
+}
+
+// ErasedKeys are the keys of a query that the cluster has erased.
+type ErasedKeys struct {
+	// KeysBase64 are the erased keys, as the query has them.
+	KeysBase64 []string `json:"keysBase64"`
+	// Complete is false if the cluster has forgotten erasures of that period, so that other keys may have been erased too.
+	Complete bool `json:"complete"`
+}
+
+// FindErasedKeys returns the keys of a query that were erased in a group. It needs feature level 17, and the right to read
+// the keyspace GROUP-data, which need not exist any more.
+func (c *Client) FindErasedKeys(ctx context.Context, group string, q ErasedKeysQuery, opts ...Option) (*ErasedKeys, error) {
+	at := path("keyspaces", fsm.DurableDataName(group), "durable-erased-keys")
+	return c.exchange[ErasedKeys](ctx, http.MethodPost, at, q, append([]Option{unkeyed}, opts...))
 }

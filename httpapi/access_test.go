@@ -76,7 +76,7 @@ var access = map[string]httpapi.Access{
 	"list-keyspaces": httpapi.Viewer, "get-keyspace": httpapi.Viewer, "get-keyspace-status": httpapi.Viewer, "list-shards": httpapi.Viewer, "lookup-key": httpapi.Viewer,
 	"put-keyspace": httpapi.Deployer, "patch-keyspace": httpapi.Deployer, "delete-keyspace": httpapi.Deployer,
 	"list-durable-turns": httpapi.Viewer, "save-durable-turn": httpapi.Deployer,
-	"erase-durable-values": httpapi.Deployer, "drop-durable-responses": httpapi.Deployer,
+	"erase-durable-values": httpapi.Deployer, "find-erased-keys": httpapi.Viewer, "drop-durable-responses": httpapi.Deployer,
 
 	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
 	"list-durable-messages": httpapi.Viewer, "list-durable-tasks": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
@@ -104,7 +104,7 @@ var access = map[string]httpapi.Access{
 // dataRoutes take a right to the data of a keyspace, whatever the role is.
 var dataRoutes = map[string]string{
 	"list-durable-turns": "read", "save-durable-turn": "write",
-	"erase-durable-values": "write", "drop-durable-responses": "write",
+	"erase-durable-values": "write", "find-erased-keys": "read", "drop-durable-responses": "write",
 
 	"list-durable-keys": "read", "get-durable-key": "read", "rank-durable-keys": "read",
 	"list-durable-messages": "read", "list-durable-tasks": "read", "export-durable-keys": "read", "change-durable-keys": "write",

@@ -1,11 +1,15 @@
 package httpapi_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -62,4 +66,43 @@ func TestErasureIsCheckedAndAudited(t *testing.T) {
 	a.cluster.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: 1}})
 	problem(t, a.do(http.MethodPost, "/v1/keyspaces/carts/durable-erasure", ""), 422, fsm.Invalid)
 	problem(t, a.do(http.MethodPost, "/v1/keyspaces/nothing/durable-erasure", ""), 404, fsm.NotFound)
+}
+
+func TestFindErasedKeys(t *testing.T) {
+	const at, anna, binary, ben = durablePath + "/durable-erased-keys", "YW5uYQ==", "/w==", "YmVu"
+	trail := &httpapitest.Audit{}
+	a := newAPI(t, func(c *httpapi.Config) { c.Audit = trail })
+	a.cluster.Group("lots", &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}})
+	erase := func(key string) {
+		data, _ := a.cluster.State().DurableData("lots")
+		a.cluster.Must(fsm.RecordErasures{Group: "lots", Keyspace: data.ID, Hashes: []string{a.cluster.State().ErasureHash("lots", key)}})
+	}
+	wantErased := func(at, period string, erased ...string) {
+		t.Helper()
+		body := fmt.Sprintf(`{"keysBase64": [%q, %q, %q]%s}`, anna, binary, ben, period)
+		if got := want[client.ErasedKeys](t, a.do(http.MethodPost, at, body), 200); !got.Complete || got.KeysBase64 == nil || !slices.Equal(got.KeysBase64, erased) {
+			t.Errorf("got %+v, want %q", got, erased)
+		}
+	}
+
+	wantErased(at, "")
+	a.cluster.Must(fsm.InitErasures{Secret: "secret"})
+	erase("anna")
+	saved := a.cluster.State()
+	erase("\xff")
+
+	wantErased(at, "", anna, binary)
+	wantErased(at, fmt.Sprintf(`, "after": %q, "afterIndex": %d`, saved.Time().Format(time.RFC3339Nano), saved.Index()), binary)
+	wantErased("/v1/keyspaces/gone-data/durable-erased-keys", "")
+
+	records, err := trail.List(t.Context(), client.AuditQuery{})
+	must(t, err)
+	if text, _ := json.Marshal(records); len(records.Items) == 0 || strings.Contains(string(text), "anna") || strings.Contains(string(text), anna) {
+		t.Errorf("the trail has %s", text)
+	}
+
+	for _, keys := range []string{"", `"?"`, strings.Repeat(`"YQ==",`, 256) + `"YQ=="`} {
+		problem(t, a.do(http.MethodPost, at, `{"keysBase64": [`+keys+`]}`), 422, fsm.Invalid)
+	}
+	problem(t, a.do(http.MethodPost, "/v1/keyspaces/carts/durable-erased-keys", `{"keysBase64": ["YQ=="]}`), 422, fsm.Invalid)
 }

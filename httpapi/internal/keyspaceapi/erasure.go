@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -27,14 +28,56 @@ const (
 // erasureID matches what [rand.Text] returns. An ID that a client has made up could be one that the nodes have confirmed before.
 var erasureID = regexp.MustCompile(`^[A-Z2-7]{26,64}$`)
 
-// ErasureRoutes returns the route that removes deleted values of durable keys from the nodes' files.
+// ErasureRoutes returns the routes that remove deleted values of durable keys from the nodes' files, and find erased keys.
 func (h *Handlers) ErasureRoutes() []*api.Route {
 	return []*api.Route{
 		{ID: "erase-durable-values", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/durable-erasure", Tag: "keys",
 			Summary: "Remove deleted and overwritten values of durable keys from the files of all nodes; repeat it until it is confirmed",
 			Access:  api.Deployer, Data: api.DataWrite, Noted: true, Answer: client.Erasure{}, Handle: h.erase,
 			Query: []api.Param{{Name: "id", Kind: "string", Doc: "The ID from an earlier response, to follow that erasure. Without it, a new one begins."}}},
+		{ID: "find-erased-keys", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/durable-erased-keys", Tag: "keys",
+			Summary: "Find out which of up to 256 durable keys the cluster has erased",
+			Access:  api.Viewer, Data: api.DataRead, Noted: true, Body: client.ErasedKeysQuery{}, Answer: client.ErasedKeys{}, Handle: findErasedKeys},
 	}
+}
+
+// findErasedKeys reads only the record of erasures, which outlives a keyspace.
+func findErasedKeys(c *api.Call) error {
+	var q client.ErasedKeysQuery
+	if err := c.Body(&q, nil); err != nil {
+		return err
+	}
+	if len(q.KeysBase64) == 0 || len(q.KeysBase64) > durablekeys.MaxRepairs {
+		return api.InvalidField("body", "", "keysBase64", fmt.Sprintf("must have 1 to %d keys", durablekeys.MaxRepairs))
+	}
+	group, isDataName := strings.CutSuffix(c.Param("keyspace"), fsm.DurableDataName(""))
+	if !isDataName {
+		return fsm.Errorf(fsm.Invalid, "keyspace", c.Param("keyspace"), "does not store durable keys")
+	}
+
+	st, err := c.StrongState()
+	if err != nil {
+		return err
+	}
+	if err := c.Admit(); err != nil {
+		return err
+	}
+	if st.Level() < fsm.LevelDefaults {
+		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but records erasures only from level %d", st.Level(), fsm.LevelDefaults)
+	}
+
+	out := client.ErasedKeys{KeysBase64: []string{}}
+	_, out.Complete = st.ErasuresAfter(q.After, q.AfterIndex)
+	for n, encoded := range q.KeysBase64 {
+		key, err := base64.StdEncoding.DecodeString(encoded)
+		if err != nil {
+			return api.InvalidField("body", "", fmt.Sprintf("keysBase64.%d", n), "must be base64")
+		}
+		if st.IsErasedAfter(group, string(key), q.After, q.AfterIndex) {
+			out.KeysBase64 = append(out.KeysBase64, encoded)
+		}
+	}
+	return c.JSON(http.StatusOK, out)
 }
 
 func (h *Handlers) erase(c *api.Call) error {
@@ -60,7 +103,7 @@ func (h *Handlers) erase(c *api.Call) error {
 		return err
 	}
 
-	out := client.Erasure{ID: id, Confirmed: areConfirmed(nodes), Nodes: []client.ErasureNode{}, Remaining: remainingPlaces(c.Param("keyspace"), nodes)}
+	out := client.Erasure{ID: id, Confirmed: areConfirmed(nodes), Nodes: []client.ErasureNode{}, Remaining: remainingPlaces(c.Cluster().State(), c.Param("keyspace"), nodes)}
 	for _, n := range nodes {
 		out.Nodes = append(out.Nodes, client.ErasureNode{Node: n.Node, Confirmed: n.IsConfirmed, Down: n.IsDown, Percent: n.Percent, Obstacle: n.Obstacle})
 	}
@@ -104,7 +147,7 @@ func areConfirmed(nodes []durablekeys.NodeErasure) bool {
 }
 
 // remainingPlaces lists where a keyspace's values may remain: first the places that the cluster knows, then those that it cannot know.
-func remainingPlaces(keyspace string, nodes []durablekeys.NodeErasure) (places []client.ErasurePlace) {
+func remainingPlaces(st *fsm.State, keyspace string, nodes []durablekeys.NodeErasure) (places []client.ErasurePlace) {
 	for _, n := range nodes {
 		for _, path := range n.SetAside {
 			places = append(places, client.ErasurePlace{Kind: "set_aside", Node: n.Node, Name: path,
@@ -120,9 +163,20 @@ func remainingPlaces(keyspace string, nodes []durablekeys.NodeErasure) (places [
 	}
 
 	return append(places,
-		client.ErasurePlace{Kind: "backups", Description: "backups, exports and the results of jobs; a restore brings the values back"},
+		client.ErasurePlace{Kind: "backups", Description: "backups, exports and the results of jobs; " + describeRestores(st)},
 		client.ErasurePlace{Kind: "logs", Description: "the output of instances, and access logs, which have the paths of requests"},
 		client.ErasurePlace{Kind: "other_keys", Description: "the values and waiting messages of other keys, and the saved responses of keys that were not deleted whole"},
 		client.ErasurePlace{Kind: "removed_nodes", Description: "the disks of nodes that were removed, and snapshots of disks"},
 	)
+}
+
+// describeRestores says whether a restore brings erased keys back.
+func describeRestores(st *fsm.State) string {
+	if st.Level() < fsm.LevelDefaults {
+		return "a restore brings the values back"
+	}
+
+	count, limit := st.CountErasedKeys()
+	return fmt.Sprintf("a restore into this cluster leaves out the keys that were erased by name (it remembers %d, of at most %d), "+
+		"but an import or another cluster brings them back", count, limit)
 }

@@ -114,6 +114,7 @@ var Examples = map[string]Example{
 	"change-durable-keys":    {Params: map[string]string{"keyspace": "auction-data"}, Body: `{"items": [{"key": "alice", "action": "set", "values": [{"name": "high", "json": "120"}]}]}`},
 	"drop-durable-responses": {Params: map[string]string{"keyspace": "auction-data"}},
 	"erase-durable-values":   {Params: map[string]string{"keyspace": "auction-data"}},
+	"find-erased-keys":       {Params: map[string]string{"keyspace": "auction-data"}, Body: `{"keysBase64": ["YWxpY2U="]}`},
 	"import-keys":            {Body: `{"items": [{"keyBase64": "Ym9i", "base64": "NDI="}]}`},
 	"run-job":                {Body: `{"map": {"value": "/total"}, "reduce": "top"}`},
 	"put-session-data":       {Body: `{"cart": ["book"]}`},
