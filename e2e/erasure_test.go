@@ -59,6 +59,57 @@ func TestErasedKeysLeaveEveryDisk(t *testing.T) {
 	}
 }
 
+func TestARestoreLeavesErasedKeysOut(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	c := startCounters(t, 1)
+	c.deploy("counter", "turns: true, command: "+c.turnsProgram()+", "+patientCheck, 1, durableRoute)
+	c.settled("counter-data", 1)
+	d := newDrill(c.fleet)
+	run := func(code int, line string, parts ...string) {
+		t.Helper()
+		d.run(c.fleet, nil, code, line, parts...)
+	}
+	wantOnlyBen := func() {
+		t.Helper()
+		run(4, "durable get counter user-anna")
+		run(0, "durable get counter user-ben", "kept-value")
+		if found := storesearch.Find(t, c.nodes[0].dir, "secret-value", "secret-response", "kept-value"); !slices.Equal(found, []string{"kept-value"}) {
+			t.Fatalf("the files have %q", found)
+		}
+	}
+
+	c.post("user-anna/form", "application/x-www-form-urlencoded", "name=secret-value")
+	c.post("user-anna/echo", "image/png", "\xffsecret-response")
+	c.post("user-ben/form", "application/x-www-form-urlencoded", "name=kept-value")
+	run(0, "cluster recovery-key recovery.key")
+	run(0, "backup save backup")
+
+	run(4, "durable erase counter User-Anna user-anna", `key "User-Anna" has no data`, "deleted key user-anna", "it remembers 1, of at most")
+	c.killAll()
+	c.startAll()
+	c.settled("counter-data", 1)
+
+	const restoreData = restoreLine + "backup --only keyspace/counter-data --yes"
+	run(0, restoreData+" --dry-run", "would leave out 1 key")
+	run(0, restoreData, "left out 1 key")
+	wantOnlyBen()
+	run(0, restoreLine+"backup --again --replace state,keyspace/counter-data", "left out 1 key")
+	wantOnlyBen()
+
+	const restoreKeys = "durable restore counter backup --recovery-key-file recovery.key --yes "
+	run(5, restoreKeys+"user-ben user-anna", `key "user-anna" was erased after the backup`)
+	run(5, restoreKeys+"--prefix user-a", "all keys that begin with")
+	run(0, restoreKeys+"--prefix user-", "are left out: 1", "wrote 1 key")
+	wantOnlyBen()
+
+	for _, line := range []string{restoreKeys + "user-anna", restoreData + " --again"} {
+		run(0, line+" --include-erased")
+		run(0, "durable get counter user-anna", "secret-value")
+		run(0, "durable delete counter user-anna")
+	}
+}
+
 // post sends a request whose response stays in a receipt.
 func (c *counters) post(target, contentType, body string) {
 	c.t.Helper()

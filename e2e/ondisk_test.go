@@ -218,7 +218,7 @@ func rollBackWithLargeValues(t *testing.T, from release.Release) {
 	f.fill()
 	stopWriters := f.ledger.startWriters(f.nodes)
 	f.ledger.awaitWrites()
-	f.run("durable erase values")
+	f.run("durable erase values spare") // which must record nothing that the release cannot read
 
 	for _, n := range f.nodes {
 		if counted := n.mebibytes("paceline_store_memory_bytes"); from.Level < fsm.LevelProducts && counted < dataMiB {

@@ -31,7 +31,7 @@ func durableDelete(env *command.Env) *cobra.Command {
 				return exit.Usagef("--discard-messages cannot be used with --if-revision, because messages have no revision")
 			}
 
-			removed, err := deleteKey(ctx, c, args[0], args[1], condition(), discards)
+			removed, err := deleteKey(ctx, c, args[0], args[1], durablekeys.Delete, condition(), discards)
 			if err != nil {
 				return err
 			}
@@ -139,7 +139,7 @@ func (r removal) print(out *output.Printer, sentence string) error {
 const countedDeletions = 5
 
 // deleteKey deletes a key whole, and succeeds if it does not exist. With discards, its waiting messages go first.
-func deleteKey(ctx context.Context, c *client.Client, group, key string, ifRevision *uint64, discards bool) (r removal, err error) {
+func deleteKey(ctx context.Context, c *client.Client, group, key string, action durablekeys.Action, ifRevision *uint64, discards bool) (r removal, err error) {
 	if discards {
 		if r.Messages, err = applyToMessages(ctx, c, group, changeOf(key, durablekeys.DiscardMessages)); err != nil {
 			return r, err
@@ -153,7 +153,7 @@ func deleteKey(ctx context.Context, c *client.Client, group, key string, ifRevis
 		}
 
 		r.IsPaused = before.Paused
-		err = deleteIf(ctx, c, group, key, &before.Revision)
+		err = deleteIf(ctx, c, group, key, action, &before.Revision)
 		if client.CodeOf(err) != fsm.StaleRevision {
 			r.add(before)
 			return r, err
@@ -161,7 +161,7 @@ func deleteKey(ctx context.Context, c *client.Client, group, key string, ifRevis
 	}
 
 	r.Keys, r.IsUncounted = 1, true
-	return r, deleteIf(ctx, c, group, key, ifRevision)
+	return r, deleteIf(ctx, c, group, key, action, ifRevision)
 }
 
 // summaryOf returns a key without its values. One that does not exist has the revision 0.
@@ -173,8 +173,8 @@ func summaryOf(ctx context.Context, c *client.Client, group, key string) (*clien
 	return &state.DurableKey, nil
 }
 
-func deleteIf(ctx context.Context, c *client.Client, group, key string, ifRevision *uint64) error {
-	change := changeOf(key, durablekeys.Delete)
+func deleteIf(ctx context.Context, c *client.Client, group, key string, action durablekeys.Action, ifRevision *uint64) error {
+	change := changeOf(key, action)
 	change.IfRevision = ifRevision
 	result, err := apply(ctx, c, group, change)
 	switch {

@@ -18,7 +18,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -30,13 +29,14 @@ const (
 )
 
 func durableErase(env *command.Env) *cobra.Command {
-	var discards bool
+	e := &keyEraser{}
 	var wait *time.Duration
 	cmd := env.Verb("erase GROUP [KEY...]", "Delete durable keys, and remove deleted values from the files of all nodes",
 		"paceline durable erase bank anna\npaceline durable erase bank --wait 1h", command.Args(cobra.MinimumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			group, keys := args[0], args[1:]
-			if err := deleteKeys(ctx, env.Out, c, group, keys, discards); err != nil {
+			e.out, e.c, e.group = env.Out, c, group
+			if err := e.run(ctx, keys); err != nil {
 				return err
 			}
 
@@ -45,7 +45,7 @@ func durableErase(env *command.Env) *cobra.Command {
 			}
 
 			w := &erasureWatch{out: env.Out, c: c, group: group}
-			return w.run(ctx, cmp.Or(*wait, eraseWait))
+			return cmp.Or(w.run(ctx, cmp.Or(*wait, eraseWait)), e.checkNoneMissing())
 		})
 	cmd.Long = cmd.Short + `.
 
@@ -53,45 +53,19 @@ The keys are deleted as by "paceline durable delete". Every node then writes its
 deleted and overwritten values of durable keys; each node also does that by itself once a day. Without keys, only that
 happens, also after the group's keyspace was deleted.
 
+A restore into this cluster leaves the keys out. If a key has no data and was not erased before, the command erases
+the others, and then fails.
+
 A node first waits until it can drop the names of the deleted values too: for about 10 seconds, or for 10 minutes while
 a replica is missing.
 
 The command waits for 20 minutes by default, and fails unless every node has confirmed. You can safely run it again.
 It lists the places that it cannot reach, such as backups.`
-	cmd.Flags().BoolVar(&discards, "discard-messages", false, "first discard the waiting messages that the keys have sent; by default they make the command fail")
+	cmd.Flags().BoolVar(&e.discards, "discard-messages", false, "first discard the waiting messages that the keys have sent; by default they make the command fail")
+	cmd.Flags().BoolVar(&e.allowsMissing, "allow-missing", false, "also erase keys that have no data, such as deleted ones that backups still have")
 	wait = await.Flag(cmd, "every node has confirmed")
 	cmd.Flags().Lookup("wait").NoOptDefVal = "20m"
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-// deleteKeys deletes keys whole, and stops at the first that fails. It names those that have nothing, which may be misspelled.
-func deleteKeys(ctx context.Context, out *output.Printer, c *client.Client, group string, keys []string, discards bool) error {
-	if discards && len(keys) == 0 {
-		return exit.Usagef("--discard-messages needs a key")
-	}
-	for _, key := range keys {
-		if err := durablekeys.CheckKey(key); err != nil {
-			return exit.Usagef("%v", err)
-		}
-	}
-
-	for n, key := range keys {
-		removed, err := deleteKey(ctx, c, group, key, nil, discards)
-		if err != nil {
-			out.Notef("cannot delete key %s, after %d of %s; nothing is erased yet", output.Abbreviate(key), n, format.Count(len(keys), "key"))
-			return err
-		}
-
-		if removed.Keys == 0 {
-			out.Notef("warning: key %s had no values and no alarm; check its spelling, unless it was deleted before", output.Abbreviate(key))
-		} else {
-			out.Notef("deleted key %s", output.Abbreviate(key))
-		}
-		if removed.IsPaused {
-			out.Notef("warning: key %s stays paused, and its name stays stored, until `paceline durable resume`", output.Abbreviate(key))
-		}
-	}
-	return nil
 }
 
 // erasureWatch begins an erasure, and follows it.

@@ -30,13 +30,16 @@ type restore struct {
 	named         map[string]bool
 	prefix, from  string
 	isDryRun, yes bool
+	// erased has the keys that are left out, unless includesErased is set.
+	erased         map[string]bool
+	includesErased bool
 
 	// What the backup has of the selected keys.
 	keys, overdueAlarms, messages, tasks int
 }
 
 func durableRestore(env *command.Env) *cobra.Command {
-	r := &restore{env: env}
+	r := &restore{env: env, erased: map[string]bool{}}
 	var keyFile *string
 	cmd := env.Verb("restore GROUP FILE [KEY...]", "Bring durable keys back from a backup, while the others keep serving",
 		"paceline durable restore bank paceline.backup anna ben --recovery-key-file recovery.key --dry-run\n"+
@@ -61,12 +64,14 @@ func durableRestore(env *command.Env) *cobra.Command {
 			return r.run(ctx, c, args[0], b)
 		})
 	cmd.Long = cmd.Short + ".\n\nEach key gets the values and the alarm that it has in the backup, as a whole or not at all. Keys that the backup lacks stay.\n" +
-		"Live receipts and messages stay too, and the backup's messages are only listed.\nThis command decrypts the file itself, so the recovery key reaches no node."
+		"Live receipts and messages stay too, and the backup's messages are only listed.\nKeys that were erased after the backup are left out.\n" +
+		"This command decrypts the file itself, so the recovery key reaches no node."
 
 	keyFile = command.RecoveryKeyFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&r.prefix, "prefix", "", "restore all keys with this prefix")
 	f.StringVar(&r.from, "from", "", "the name of the group in the backup, if it is another")
+	f.BoolVar(&r.includesErased, "include-erased", false, "also restore keys that the cluster has erased since the backup")
 	f.BoolVar(&r.isDryRun, "dry-run", false, "change nothing, and show the differences")
 	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
 	return env.Complete(cmd, durableGroupNames)
@@ -76,10 +81,17 @@ func (r *restore) selects(key string) bool {
 	if len(r.named) > 0 {
 		return r.named[key]
 	}
-	return strings.HasPrefix(key, r.prefix)
+	return strings.HasPrefix(key, r.prefix) && !r.erased[key]
 }
 
 func (r *restore) run(ctx context.Context, c *client.Client, group string, b *savedKeys) error {
+	erasures, err := r.newErasureCheck(ctx, c, group, b)
+	if err != nil {
+		return err
+	}
+	if err := r.skipErased(ctx, erasures); err != nil {
+		return err
+	}
 	if err := r.survey(ctx, b); err != nil {
 		return err
 	}
@@ -87,10 +99,25 @@ func (r *restore) run(ctx context.Context, c *client.Client, group string, b *sa
 	effects := r.effects(group, b.contents.Summary.CreatedAt)
 	if r.isDryRun {
 		r.env.Out.NoteLines("%s", strings.Join(effects, "\n"))
-	} else if err := r.env.In.Confirm(ctx, group, r.yes, effects); err != nil {
+		return r.transfer(ctx, c, group, b)
+	}
+
+	if err := r.env.In.Confirm(ctx, group, r.yes, effects); err != nil {
+		return err
+	}
+	if err := r.skipErased(ctx, erasures); err != nil { // the prompt may have waited for long
 		return err
 	}
 
+	transferErr := r.transfer(ctx, c, group, b)
+	erasedErr := erasures.checkNoneErased(ctx)
+	if transferErr != nil && erasedErr != nil && ctx.Err() == nil {
+		r.env.Out.Notef("warning: %v", erasedErr)
+	}
+	return cmp.Or(transferErr, erasedErr)
+}
+
+func (r *restore) transfer(ctx context.Context, c *client.Client, group string, b *savedKeys) error {
 	return transfer{overwrites: true, isDryRun: r.isDryRun}.run(ctx, r.env.Out, c, group, func(take func(*durablekeys.Whole) error) error {
 		return b.read(ctx, r.selects, func(w *durablekeys.Whole) error {
 			if !w.Exists() {
