@@ -128,7 +128,7 @@ func (l *chargeLog) awaitRound(tasks, total int) {
 	eventually(l.t, 2*settleDeadline, fmt.Sprint(tasks, " charges"), func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if len(l.round) < tasks {
+		if len(l.round) < tasks || len(l.charges) < total {
 			return fmt.Errorf("the provider has got %q", l.round)
 		}
 		all = maps.Clone(l.charges)

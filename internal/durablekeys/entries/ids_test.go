@@ -277,6 +277,14 @@ func TestRingingAnOverdueAlarmWithoutATurnIDChangesNothing(t *testing.T) {
 		t.Errorf("the alarm %+v has become %+v", before, after)
 	}
 
+	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.Pause})
+	s.must("a", ring) // the pause postpones it
+	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.Resume})
+	s.repairAlarm(durablekeys.RingAlarm, time.Time{})
+	if after := s.must("a", ring).Alarm; after.ID != before.ID || after.TurnID != "" {
+		t.Errorf("after a pause, the alarm %+v has become %+v", before, after)
+	}
+
 	early.repairAlarm(durablekeys.RingAlarm, time.Time{})
 	if a := early.must("a", ring).Alarm; a.TurnID == "" {
 		t.Errorf("an alarm that is rung early is %+v", a)

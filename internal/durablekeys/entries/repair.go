@@ -275,7 +275,6 @@ func (r *repair) delete() error {
 // turn ID keeps that ID only if it is due already.
 func (r *repair) ringAlarm() (err error) {
 	a := &r.k.head.alarm
-	isDue := !a.followsCalendar && a.nextTry <= r.k.now.UnixMilli()
 
 	switch {
 	case a.id == 0:
@@ -289,7 +288,9 @@ func (r *repair) ringAlarm() (err error) {
 	case !a.turn.isZero():
 		r.k.alarmTurn = a.turn
 		err = r.write(nil, &durablekeys.AlarmChange{})
-	case isDue && !r.k.alarmTurn.isZero(): // a write would give it a random turn ID
+	case !r.k.alarmTurn.isZero() && !r.k.isBefore(time.UnixMilli(a.at)): // a write would give it a random turn ID
+		a.nextTry = min(a.nextTry, r.k.now.UnixMilli())
+		err = r.k.save()
 	default:
 		err = r.write(nil, &durablekeys.AlarmChange{})
 	}
