@@ -126,6 +126,7 @@ func (c *content) apply(ch Change) {
 			c.next.put(e)
 		}
 	case count:
+		c.next.kept.setMark(c.table.kept.mark)
 		c.table, c.next = c.next, nil
 		c.table.commit(ch.known)
 		c.table.logged = c.table.known

@@ -37,3 +37,10 @@ func (r *Replica) PutNext(e *Entry, isCommitted bool) Number {
 	}
 	return e.Number
 }
+
+// ReplaceByCopy replaces the table by a copy that begins with nothing, and has one entry.
+func (r *Replica) ReplaceByCopy(e *Entry) {
+	r.change(Change{kind: begin, origin: nothing})
+	r.change(Change{kind: add, entries: []*Entry{e}, known: e.Number})
+	r.change(Change{kind: count, known: e.Number})
+}

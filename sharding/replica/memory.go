@@ -13,7 +13,9 @@ type Size struct {
 	Values, Expiring int
 	// Bytes is what the newest entries take. TombstoneBytes and ExpiringBytes are parts of it.
 	Bytes, TombstoneBytes, ExpiringBytes int
-	// IncomingBytes is by how much a copy under way has outgrown that.
+	// OverdueBytes is the part of ExpiringBytes that overdue receipts of durable keys take. [Replica.Size] leaves it 0.
+	OverdueBytes int
+	// IncomingBytes is by how much a copy under way has outgrown Bytes.
 	IncomingBytes int
 	// HistoryBytes is what the committed entries take that are kept in order for replicas that lag. Some of them are in Bytes.
 	HistoryBytes int
@@ -27,7 +29,7 @@ func (t *tally) add(e summary, bytes int) {
 	switch {
 	case e.isDeleted:
 		t.tombstones += bytes
-	case e.hasTime:
+	case e.at != 0:
 		t.expiring += bytes
 	}
 }
@@ -36,10 +38,18 @@ func (t *tally) add(e summary, bytes int) {
 func (r *Replica) Size() Size { return r.size(func(t *table) tally { return t.nominal }) }
 
 // PackedSize returns what the replica takes with all its values in memory. Small entries take less than [Replica.Size] counts.
-func (r *Replica) PackedSize() Size { return r.size(func(t *table) tally { return t.packed }) }
+func (r *Replica) PackedSize() Size {
+	size := r.size(func(t *table) tally { return t.packed })
+	size.OverdueBytes = r.table.kept.overdue.packed
+	return size
+}
 
 // ResidentSize is [Replica.PackedSize] without the values that only the journal has.
-func (r *Replica) ResidentSize() Size { return r.size(func(t *table) tally { return t.resident }) }
+func (r *Replica) ResidentSize() Size {
+	size := r.size(func(t *table) tally { return t.resident })
+	size.OverdueBytes = r.table.kept.overdue.resident
+	return size
+}
 
 func (r *Replica) size(tallyOf func(*table) tally) Size {
 	t := r.table

@@ -48,16 +48,17 @@ func unpack(r keytree.Ref) item {
 type summary struct {
 	number Number
 	// length is that of the key and the value, and resident what the tree has of them.
-	length, resident   int
-	isDeleted, hasTime bool
+	length, resident int
+	isDeleted        bool
+	at               int64
 }
 
 func summaryOfItem(i *item) summary {
-	return summary{Number(i.Number), i.Len(), i.ResidentLen(), i.Deleted, i.At != 0}
+	return summary{Number(i.Number), i.Len(), i.ResidentLen(), i.Deleted, i.At}
 }
 
 func summaryOf(r keytree.Ref) summary {
-	s := summary{Number(r.Number()), r.Length(), r.Length(), r.Deleted(), r.At() != 0}
+	s := summary{Number(r.Number()), r.Length(), r.Length(), r.Deleted(), r.At()}
 	if spot := r.Extra()[1]; spot != 0 {
 		s.length += int(spot&logged.MaxLength) - spotValueBytes
 		s.resident += logged.SpotBytes - spotValueBytes

@@ -32,6 +32,8 @@ type table struct {
 	// nominal counts the newest entries with [EntryOverhead], packed with what they would take in the tree, and resident
 	// with what they do take there.
 	nominal, packed, resident tally
+	// kept sums the newest values that expire from [KeptFrom] on.
+	kept keptIndex
 	// oldestSpot is the oldest record that a spot of the table has ever named; 0 for none.
 	oldestSpot uint64
 	// sum adds up the scrambled numbers of the newest values. Deletions are left out: each replica forgets them by itself.
@@ -124,17 +126,23 @@ func (t *table) remove(key string) {
 
 // count notes that an entry has become the newest of its key, or is it no longer (-1).
 func (t *table) count(e summary, n int) {
+	packed, resident := n*(e.length+keytree.Overhead(e.length)), n*(e.resident+keytree.Overhead(e.resident))
 	t.nominal.add(e, n*(e.length+EntryOverhead))
-	t.packed.add(e, n*(e.length+keytree.Overhead(e.length)))
-	t.resident.add(e, n*(e.resident+keytree.Overhead(e.resident)))
+	t.packed.add(e, packed)
+	t.resident.add(e, resident)
 	if e.isDeleted {
 		return
 	}
 
 	t.values += n
 	t.sum += uint64(n) * scramble(e.number)
-	if e.hasTime {
+	if e.at != 0 {
 		t.expiring += n
+	}
+	if e.at >= KeptFrom {
+		indexBytes := t.kept.add(e.at, keptBytes{packed, resident})
+		t.packed.add(e, indexBytes)
+		t.resident.add(e, indexBytes)
 	}
 }
 
@@ -214,6 +222,7 @@ func (t *table) trim(to Number, most int) {
 func (t *table) clone(to Number) *table {
 	c := *t
 	c.keys, c.recent = t.keys.Copy(), slices.Clip(t.recent)
+	c.kept.steps = *t.kept.steps.Copy()
 	c.undo(to)
 	c.recent, c.replaced = nil, nil
 	c.recentBytes, c.pending, c.from = 0, 0, to

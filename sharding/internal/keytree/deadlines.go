@@ -13,13 +13,19 @@ const (
 	Expiring Kind = iota
 	// Tombstones are the deletions. Their deadline is the time at which they happened.
 	Tombstones
+	// Kept are the last of the values that expire: those from [KeptFrom] on. They can be listed without passing the others.
+	Kept
 	kinds
 )
+
+// KeptFrom is an expiry, in Unix milliseconds, that lies thousands of years ahead. Any present time can be added to it
+// without passing the year 9999.
+const KeptFrom = 1 << 47
 
 // never is the deadline of a value that does not expire.
 const never = math.MaxInt64
 
-var noDeadlines = [kinds]int64{never, never}
+var noDeadlines = [kinds]int64{never, never, never}
 
 func (r Ref) deadline() (Kind, int64) {
 	at := min(r.At(), never-1)
@@ -28,6 +34,8 @@ func (r Ref) deadline() (Kind, int64) {
 		return Tombstones, at
 	case at == 0:
 		return Expiring, never
+	case at >= KeptFrom:
+		return Kept, at
 	}
 	return Expiring, at
 }
@@ -80,9 +88,16 @@ func (t *Tree) reindexDeadlines(fence string, was, now [kinds]int64) {
 // AscendDeadlines yields the entries of a kind in the order of their times, and then of their keys. The tree must not
 // change meanwhile.
 func (t *Tree) AscendDeadlines(kind Kind, yield func(Ref) bool) {
+	if t.ascendKind(kind, yield) && kind == Expiring {
+		t.ascendKind(Kept, yield)
+	}
+}
+
+// ascendKind yields the entries that are indexed under a kind, and reports whether yield wants more.
+func (t *Tree) ascendKind(kind Kind, yield func(Ref) bool) (more bool) {
 	// It merges the leaves. Each joins the merge when its soonest entry is the next of all.
 	var open cursors
-	more := true
+	more = true
 	t.due.Ascend(dueLeaf{kind: kind, deadline: math.MinInt64}, func(next dueLeaf) bool {
 		if next.kind != kind {
 			return false
@@ -98,9 +113,7 @@ func (t *Tree) AscendDeadlines(kind Kind, yield func(Ref) bool) {
 		return more
 	})
 
-	if more {
-		open.yieldBefore(dueLeaf{kind: kinds}, yield)
-	}
+	return more && open.yieldBefore(dueLeaf{kind: kinds}, yield)
 }
 
 // cursor is an entry of a leaf, with its deadline.

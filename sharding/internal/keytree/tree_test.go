@@ -40,7 +40,7 @@ func randomEntry(r *rand.Rand, key string) keytree.Entry {
 
 	return keytree.Entry{
 		Key: key, Value: strings.Repeat(string(rune('a'+r.IntN(26))), int(length)), Number: r.Uint64(),
-		At:      int64(oneOf(0, 0, r.Uint64N(20), r.Uint64N(5000), math.MaxInt64)),
+		At:      int64(oneOf(0, 0, r.Uint64N(20), r.Uint64N(5000), keytree.KeptFrom+r.Uint64N(20), math.MaxInt64)),
 		Deleted: r.IntN(5) == 0, Marked: r.IntN(2) == 0, Extra: [2]uint64{oneOf(0, r.Uint64()), oneOf(0, r.Uint64())},
 	}
 }
@@ -109,6 +109,8 @@ func (p treePair) compare(t *testing.T, from string, most int) {
 		func(e keytree.Entry) (uint64, bool) { return 0, e.Key >= from })
 	check("by expiry", func(yield func(keytree.Ref) bool) { p.tree.AscendDeadlines(keytree.Expiring, yield) },
 		func(e keytree.Entry) (uint64, bool) { return uint64(e.At), !e.Deleted && e.At != 0 })
+	check("of the kept", func(yield func(keytree.Ref) bool) { p.tree.AscendDeadlines(keytree.Kept, yield) },
+		func(e keytree.Entry) (uint64, bool) { return uint64(e.At), !e.Deleted && e.At >= keytree.KeptFrom })
 	check("by deletion", func(yield func(keytree.Ref) bool) { p.tree.AscendDeadlines(keytree.Tombstones, yield) },
 		func(e keytree.Entry) (uint64, bool) { return uint64(e.At), e.Deleted })
 

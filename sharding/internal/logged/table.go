@@ -19,6 +19,15 @@ type Table interface {
 	ScanExpiring(yield func(Item) bool)
 	ScanAround(pick func(n int) int, yield func(Item) bool)
 
+	// HasKept reports whether any value expires from replica.KeptFrom on, and ScanKept yields those values, the oldest first.
+	HasKept() bool
+	ScanKept(yield func(Item) bool)
+	// MarkOverdue makes the kept values before an expiry overdue, and no others. OverdueBefore returns that expiry, rounded down to a step.
+	MarkOverdue(before int64)
+	OverdueBefore() int64
+	// ScanOverdue yields the bytes of the overdue values in steps, the oldest first. A step's values expire before its end.
+	ScanOverdue(yield func(end int64, packed, resident int) bool)
+
 	// HasSpots reports whether the table may have values that are not in memory.
 	HasSpots() bool
 	// OldestAside and OldestCopied return the oldest record that a table to set aside, or a copy to a follower, may read; 0 for none.
