@@ -33,6 +33,8 @@ const (
 
 	// DefaultIdempotencyTTL is that of a service which sets none.
 	DefaultIdempotencyTTL = 10 * time.Minute
+	// OverdueReceiptStay is for how much longer such a service recognizes a repeat, while the store has capacity.
+	OverdueReceiptStay = 24 * time.Hour
 )
 
 // The kinds of error of a turn, beside those of [fsm]. None follows a turn that takes effect.

@@ -15,6 +15,8 @@ type memory struct {
 
 	// bytes is what counts against the limit. Tombstones and evictable are parts of it, and history is not.
 	bytes, tombstones, evictable, history atomic.Int64
+	// overdue is the memory of overdue receipts, which bytes leaves out.
+	overdue atomic.Int64
 	// backlog is the sum of [merged.backlog].
 	backlog atomic.Int64
 	// written is by how much this store's own writes have grown or shrunk the values, and unpolled by how much they
@@ -44,6 +46,10 @@ type keyspaceCounters struct {
 	held atomic.Int64
 	// These count the values in the shards that the store leads, so their sum over all stores is one copy of the keyspace.
 	keys, expiring, bytes, evictable, diskOnly atomic.Int64
+	// overdue is the overdue receipts in those shards, which bytes leaves out.
+	overdue atomic.Int64
+	// cutoff is the expiry before which overdue receipts must go for the rest to fit into this store; 0 if all fit.
+	cutoff atomic.Int64
 	// shards is how many it leads.
 	shards atomic.Int64
 	// refused counts writes, and evicted keys.
@@ -103,6 +109,7 @@ type footprint struct {
 	bytes, tombstones, evictable, history, backlog int64
 	ledKeys, ledExpiring, ledBytes, ledEvictable   int64
 	ledDiskOnly, ledShards                         int64
+	overdue, ledOverdue                            int64
 }
 
 // open returns the account of a new shard.
@@ -159,9 +166,12 @@ func (s *shard) countedSize() replica.Size {
 
 func (s *shard) footprint() footprint {
 	size, resident := s.memorySize(), s.countedSize()
+	size.Bytes -= size.OverdueBytes
+	resident.Bytes -= resident.OverdueBytes
 
 	values := int64(size.Bytes - size.TombstoneBytes)
 	f := footprint{bytes: int64(resident.Bytes + resident.IncomingBytes), tombstones: int64(size.TombstoneBytes), history: int64(size.HistoryBytes)}
+	f.overdue = int64(resident.OverdueBytes)
 
 	if s.multi != nil && size.Bytes > 0 {
 		f.backlog = s.multi.backlog
@@ -178,6 +188,7 @@ func (s *shard) footprint() footprint {
 		f.ledKeys, f.ledExpiring = int64(size.Values), int64(size.Expiring)
 		f.ledBytes, f.ledEvictable = values, f.evictable
 		f.ledDiskOnly = int64(size.Bytes - resident.Bytes)
+		f.ledOverdue = int64(size.OverdueBytes)
 		f.ledShards = 1
 	}
 	return f
@@ -201,12 +212,14 @@ func (s *shard) recount() {
 	add(&m.evictable, now.evictable-was.evictable)
 	add(&m.history, now.history-was.history)
 	add(&m.backlog, now.backlog-was.backlog)
+	add(&m.overdue, now.overdue-was.overdue)
 	add(&k.held, now.bytes-was.bytes)
 	add(&k.keys, now.ledKeys-was.ledKeys)
 	add(&k.expiring, now.ledExpiring-was.ledExpiring)
 	add(&k.bytes, now.ledBytes-was.ledBytes)
 	add(&k.evictable, now.ledEvictable-was.ledEvictable)
 	add(&k.diskOnly, now.ledDiskOnly-was.ledDiskOnly)
+	add(&k.overdue, now.ledOverdue-was.ledOverdue)
 	add(&k.shards, now.ledShards-was.ledShards)
 
 	if m.needsSweep() {

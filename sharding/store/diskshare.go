@@ -16,7 +16,7 @@ const diskLimitPercent = 80
 
 // diskUse is what a store says about its disk. It is never changed, only replaced.
 type diskUse struct {
-	// Bytes is the live data of all replicas, and counts against Limit, which is 0 for none.
+	// Bytes is the live data of all replicas without overdue receipts, and counts against Limit, which is 0 for none.
 	Bytes int64 `json:"bytes,omitempty"`
 	Limit int64 `json:"limit,omitempty"`
 	// Held has the parts of Bytes, by keyspace.
@@ -31,11 +31,17 @@ func (s *shard) liveBytes() int64 {
 	return diskBytes(s.size())
 }
 
+// limitedBytes is the part of [shard.liveBytes] that counts against the disk's limit.
+func (s *shard) limitedBytes() int64 {
+	return max(0, s.liveBytes()-int64(s.memorySize().OverdueBytes))
+}
+
 // count updates [memory.disk], and returns the live bytes.
 func (d *diskSpace) count(free int64, isKnown bool) (live int64) {
 	use := &diskUse{Held: map[uint64]int64{}}
 	d.e.each(func(s *shard) {
-		if bytes := s.liveBytes(); bytes > 0 {
+		live += s.liveBytes()
+		if bytes := s.limitedBytes(); bytes > 0 {
 			use.Bytes += bytes
 			use.Held[s.id.Keyspace] += bytes
 		}
@@ -46,7 +52,7 @@ func (d *diskSpace) count(free int64, isKnown bool) (live int64) {
 		use.Limit = max(1, fills*diskLimitPercent/100)
 	}
 	d.e.memory.disk.Store(use)
-	return use.Bytes
+	return live
 }
 
 // diskOf returns the disk of a store as it was last measured or reported.

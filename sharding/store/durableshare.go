@@ -6,10 +6,18 @@ import "math"
 // ordinary keys for being full, and accepts their deletions.
 const leastReceiptShare = 64
 
-// ReceiptLimit implements [entries.Shard]. A key's receipts may take as much as is still free, of the quota and of each
-// replica's memory and disk. So one key gets at most half of what the others leave of the resource that they take.
+// ReceiptLimit implements [entries.Shard]. A measurement would count overdue receipts, so the limit holds only once
+// [receiptKeeper] has deleted them. It does so as soon as the shard has a limit.
 func (t durableTx) ReceiptLimit() int {
-	s, e := t.shard, t.engine
+	if t.shard.memorySize().OverdueBytes > 0 {
+		return 0
+	}
+	return t.engine.receiptLimit(t.shard)
+}
+
+// receiptLimit returns how much a key's current receipts may take: as much as is still free, of the quota and of each replica's
+// memory and disk. So one key gets at most half of what the others leave. It is 0 while no key of the shard can have that many.
+func (e *engine) receiptLimit(s *shard) int {
 	limit := int64(math.MaxInt64)
 	tighten := func(capacity, used int64) {
 		if capacity > 0 {
@@ -31,7 +39,7 @@ func (t durableTx) ReceiptLimit() int {
 		}
 	}
 
-	if int64(s.memorySize().Bytes) < limit {
+	if size := s.memorySize(); int64(size.ExpiringBytes-size.OverdueBytes) < limit {
 		return 0
 	}
 	return int(limit)

@@ -3,6 +3,7 @@ package store
 import (
 	"strings"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 )
@@ -17,6 +18,8 @@ type durableTx struct {
 }
 
 func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.engine.cluster.State()) }
+
+func (t durableTx) KeepsReceipts() bool { return t.engine.cluster.State().Level() >= fsm.LevelDefaults }
 
 func (t durableTx) Get(name string) (string, bool) {
 	i, exists := t.tx.find(name)

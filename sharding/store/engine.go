@@ -301,6 +301,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	e.wg.Go(func() { e.tendMulti(ctx) })
 	e.wg.Go(func() { e.cleaner.run(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })
+	e.wg.Go(func() { receiptKeeper{e}.run(ctx) })
 	e.wg.Go(func() { newUsagePoller(e).run(ctx) })
 	e.wg.Go(func() { e.resharder.run(ctx) })
 	return <-failed

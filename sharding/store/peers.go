@@ -35,6 +35,7 @@ type report struct {
 	Bytes      int64                     `json:"bytes,omitempty"`
 	Tombstones int64                     `json:"tombstones,omitempty"`
 	Evictable  int64                     `json:"evictable,omitempty"`
+	Overdue    int64                     `json:"overdue,omitempty"`
 	Keyspaces  map[uint64]keyspaceReport `json:"keyspaces,omitempty"`
 	// Held has what the replicas of each keyspace take, with tombstones. Releases before 0.7.0 leave it out.
 	Held map[uint64]int64 `json:"held,omitempty"`
@@ -53,6 +54,8 @@ type keyspaceReport struct {
 	Bytes     int64 `json:"bytes,omitempty"`
 	Evictable int64 `json:"evictable,omitempty"`
 	DiskOnly  int64 `json:"diskOnly,omitempty"`
+	Overdue   int64 `json:"overdue,omitempty"`
+	Cutoff    int64 `json:"cutoff,omitempty"`
 	Shards    int64 `json:"shards,omitempty"`
 	Refused   int64 `json:"refused,omitempty"`
 	Evicted   int64 `json:"evicted,omitempty"`
@@ -68,6 +71,7 @@ func (m *memory) report() report {
 	defer m.mu.Unlock()
 
 	r := m.totals()
+	r.Overdue = m.overdue.Load()
 	r.Disk = *m.disk.Load()
 	r.Keyspaces = make(map[uint64]keyspaceReport, len(m.keyspaces))
 	r.Held = make(map[uint64]int64, len(m.keyspaces))
@@ -76,6 +80,7 @@ func (m *memory) report() report {
 		r.Keyspaces[id] = keyspaceReport{
 			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(), DiskOnly: k.diskOnly.Load(),
 			Evictable: k.evictable.Load(), Shards: k.shards.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),
+			Overdue: k.overdue.Load(), Cutoff: k.cutoff.Load(),
 		}
 	}
 	return r
@@ -109,7 +114,7 @@ func (s *Store) serveUsage(_ context.Context, asked rpc.Text) (report, error) {
 	r := e.memory.report()
 	if detail(asked) == byShard {
 		r.Shards = e.shardSizes((*shard).valuesInMemory)
-		r.DiskShards = e.shardSizes((*shard).liveBytes)
+		r.DiskShards = e.shardSizes((*shard).limitedBytes)
 	}
 	return r, nil
 }

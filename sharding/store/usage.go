@@ -24,6 +24,8 @@ type Usage struct {
 	Bytes int64
 	// DiskOnly is the part of Bytes that takes no memory: large values of durable keys, from feature level 16.
 	DiskOnly int64
+	// Overdue is what one copy of the overdue receipts of durable keys takes beside Bytes. It counts against no limit.
+	Overdue int64
 	// Evictable is the part of Bytes that the keyspace's eviction may delete.
 	Evictable int64
 	// Quota is the keyspace's own limit for Bytes; 0 for none.
@@ -48,13 +50,18 @@ type NodeUsage struct {
 	Node string
 	// Bytes counts against Limit, which is 0 for none. Tombstones and Evictable are parts of Bytes.
 	Bytes, Tombstones, Evictable, Limit int64
+	// Overdue is the memory that overdue receipts of durable keys take beside Bytes.
+	Overdue int64
 	// DiskBytes is about what the keys and values take in the log, without their old versions. Large values of durable keys
 	// are refused from DiskLimit, which is 0 for none.
 	DiskBytes, DiskLimit int64
 }
 
 func (r report) nodeUsage(node string) NodeUsage {
-	return NodeUsage{Node: node, Bytes: r.Bytes, Tombstones: r.Tombstones, Evictable: r.Evictable, Limit: r.Limit, DiskBytes: r.Disk.Bytes, DiskLimit: r.Disk.Limit}
+	return NodeUsage{
+		Node: node, Bytes: r.Bytes, Tombstones: r.Tombstones, Evictable: r.Evictable, Limit: r.Limit, Overdue: r.Overdue,
+		DiskBytes: r.Disk.Bytes, DiskLimit: r.Disk.Limit,
+	}
 }
 
 // Usage asks all nodes what a keyspace takes. While nodes of an earlier release are in the cluster, it has only the
@@ -132,6 +139,7 @@ func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
 		u.Expiring += part.Expiring
 		u.Bytes += part.Bytes
 		u.DiskOnly += part.DiskOnly
+		u.Overdue += part.Overdue
 		u.Evictable += part.Evictable
 		u.Refused += part.Refused
 		u.Evicted += part.Evicted

@@ -67,7 +67,8 @@ func (k *key) storeResponse(name string, response []byte) bool {
 	}
 
 	if milliseconds, err := strconv.ParseInt(keep, 10, 64); err == nil {
-		r.Keep, stored.expires = time.Duration(milliseconds)*time.Millisecond, 0
+		r.Keep = time.Duration(milliseconds) * time.Millisecond
+		stored.expires -= dueOf(stored.expires) // a kept receipt stays one
 	}
 	stored.response = string(response)
 	k.storeReceipt(r, stored)

@@ -35,6 +35,9 @@ const (
 
 	// That of a pause, from feature level 16.
 	pauseKind = "h"
+
+	// That of a [ReceiptClock], from feature level 17.
+	clockKind = "y"
 )
 
 // HeadName returns the name of a key's head. Its shard has all entries of the key.
@@ -83,8 +86,11 @@ func splitName(name string) (key, rest string, ok bool) {
 }
 
 // floorName returns the name of the floor of a tag's slot.
-func floorName(tag string) string {
-	return floorKind + "{" + strconv.Itoa(int(slotTags()[sharding.Slot(tag)])) + "}"
+func floorName(tag string) string { return floorKind + slotTag(tag) }
+
+// slotTag returns a hash tag that depends only on the slot of a name, and that belongs to that slot.
+func slotTag(name string) string {
+	return "{" + strconv.Itoa(int(slotTags()[sharding.Slot(name)])) + "}"
 }
 
 // slotTags has, for each slot, the lowest positive number whose decimal digits hash to it.

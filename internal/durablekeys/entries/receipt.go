@@ -53,6 +53,16 @@ type storedReceipt struct {
 
 func (s storedReceipt) hasExpired(now time.Time) bool { return s.expires <= now.UnixMilli() }
 
+// encode returns the value of the receipt's entry.
+func (s storedReceipt) encode() string {
+	var spare [64]byte
+	start := replica.AppendText(appendNumbers(spare[:0], s.number, uint64(s.expires)), s.fingerprint)
+	return string(start) + s.response
+}
+
+// dueOf returns the cluster time at which a receipt with an expiry is due, whether or not it ages by a [ReceiptClock].
+func dueOf(expires int64) int64 { return expires % replica.KeptFrom }
+
 func (k *key) receiptName(r *Receipt) string { return receiptKind + tagOf(k.name) + r.Name }
 
 func (k *key) receipt(r *Receipt) (stored storedReceipt, exists bool, err error) {
@@ -91,7 +101,7 @@ func (r *Receipt) find(k *key) (response string, isDone bool, err error) {
 	}
 
 	// An extension rewrites the response, so the margin must be used up first.
-	if r.IsClients() && stored.expires < k.now.Add(r.Keep).UnixMilli() {
+	if r.IsClients() && dueOf(stored.expires) < k.now.Add(r.Keep).UnixMilli() {
 		k.storeReceipt(r, stored)
 	}
 	return stored.response, true, nil
@@ -115,9 +125,27 @@ func (r *Receipt) consume(k *key, response []byte) error {
 
 // storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.
 func (k *key) storeReceipt(r *Receipt, stored storedReceipt) {
-	expires := max(stored.expires, k.now.Add(r.Keep+ClockMargin).UnixMilli())
+	wasKept := stored.expires >= replica.KeptFrom // this leader may not have seen the level rise yet
+	stored.expires = max(dueOf(stored.expires), k.now.Add(r.Keep+ClockMargin).UnixMilli())
+	if wasKept || (r.IsClients() && k.shard.KeepsReceipts()) {
+		stored.expires += replica.KeptFrom
+	}
 
-	var spare [64]byte
-	start := replica.AppendText(appendNumbers(spare[:0], stored.number, uint64(expires)), stored.fingerprint)
-	k.shard.PutUntil(k.receiptName(r), string(start)+stored.response, expires)
+	k.shard.PutUntil(k.receiptName(r), stored.encode(), stored.expires)
+}
+
+// KeepReceipt returns the value and the expiry with which an Idempotency-Key's receipt from before feature level 17 ages by a
+// [ReceiptClock]. It returns those of any other entry, and of a damaged one, unchanged.
+func KeepReceipt(name, value string, expires int64) (string, int64) {
+	isClients := strings.HasPrefix(name, receiptKind) && MayStayOnDisk(name)
+	if !isClients || expires <= 0 || expires >= replica.KeptFrom {
+		return value, expires
+	}
+
+	stored, err := parseReceipt(value)
+	if err != nil {
+		return value, expires
+	}
+	stored.expires = replica.KeptFrom + expires
+	return stored.encode(), stored.expires
 }

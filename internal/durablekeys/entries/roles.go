@@ -15,6 +15,8 @@ const (
 	ValueRole
 	// FloorRole is that of the entry that [FloorName] names. It belongs to no key.
 	FloorRole
+	// ClockRole is that of a [ReceiptClock]. It belongs to no key.
+	ClockRole
 )
 
 // RoleOf returns the key in the name of an entry, and the entry's role.
@@ -27,6 +29,8 @@ func RoleOf(name string) (key string, role Role) {
 		return key, ValueRole
 	case floorKind:
 		return "", FloorRole
+	case clockKind:
+		return "", ClockRole
 	}
 	return key, OtherRole
 }

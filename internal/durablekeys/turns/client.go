@@ -82,8 +82,7 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 		r.id = randomID()
 	case parsed.IdempotencyKey != "":
 		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
-		ttl := r.service.RouteByShard.IdempotencyTTL.Or(durablekeys.DefaultIdempotencyTTL).Std()
-		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: ttl + r.patience}
+		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: repeatWindow(r.service, r.wait)}
 		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, level)
 		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
 		r.mayOmitReceipt = level >= fsm.LevelProducts && !parsed.IsOperators()

@@ -151,6 +151,7 @@ func (f senderFunc) SendTurn(_ context.Context, run *durablekeys.Run) error {
 
 func TestAResponseAfterTheTimeoutIsKeptForTheTTL(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
+		w.setTTL(durablekeys.DefaultIdempotencyTTL)
 		g, _ := w.State().Groups.Get(group)
 		began, timeout := time.Now(), g.Service.WithDefaults().Timeouts.Request.Std()
 		id, result := w.await("a", withID)
@@ -161,18 +162,20 @@ func TestAResponseAfterTheTimeoutIsKeptForTheTTL(t *testing.T) {
 
 		w.skip(24 * time.Hour)
 		w.respond("a", id, 200, "late")
-		w.skip(durablekeys.DefaultIdempotencyTTL - time.Minute)
+		w.serve(durablekeys.DefaultIdempotencyTTL - time.Minute)
 		w.want(w.post("a", defers, withID), "200 late")
-		w.skip(2 * durablekeys.DefaultIdempotencyTTL)
+		w.serve(2 * durablekeys.DefaultIdempotencyTTL)
 		w.want(w.post("a", "", withID), "200 3")
 	})
 }
 
 func TestAReceiptDoesNotWaitForEver(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
+		w.setTTL(durablekeys.DefaultIdempotencyTTL)
 		id, result := w.await("a", withID)
 		w.want(<-result, accepted)
 		w.skip(durablekeys.MaxDeferral)
+		w.serve(2 * durablekeys.DefaultIdempotencyTTL)
 		w.respond("a", id, 200, "too late")
 		w.want(w.post("a", "", withID), "200 3")
 	})

@@ -38,15 +38,16 @@ func (w *world) postForm(c *turns.Client, key, boundary, item string) string {
 
 func TestRepeatsKeepTheirReceipt(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
+		w.setTTL(durablekeys.DefaultIdempotencyTTL)
 		w.want(w.post("a", "", withID), "200 1")
 		for range 4 {
-			w.skip(durablekeys.DefaultIdempotencyTTL - time.Minute)
+			w.serve(durablekeys.DefaultIdempotencyTTL - time.Minute)
 			w.want(w.post("a", "", withID), "200 1")
 		}
 
-		w.skip(durablekeys.DefaultIdempotencyTTL)
+		w.serve(durablekeys.DefaultIdempotencyTTL)
 		w.want(w.post("a", "{}", withID), string(fsm.KeyReused)) // which extends nothing
-		w.skip(5 * time.Minute)
+		w.serve(5 * time.Minute)
 		if left := w.stored("r"); left != 0 {
 			t.Errorf("%d receipts are left", left)
 		}

@@ -125,12 +125,13 @@ func TestAKeysQueueHasALimit(t *testing.T) {
 func TestARepeatGetsTheFirstResponseUntilItsReceiptExpires(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		const refuses = `{"status": 409}`
+		w.setTTL(durablekeys.DefaultIdempotencyTTL)
 		w.want(w.post("a", `{"status": 500}`, withID), "500 1") // which leaves no receipt
 		w.want(w.ask("n1", "POST", "a", refuses, withID), "409 1")
 		w.want(w.post("a", ""), "200 2")
 		w.want(w.post("b", "", withID), "200 1")
 
-		w.skip(durablekeys.DefaultIdempotencyTTL)
+		w.serve(durablekeys.DefaultIdempotencyTTL)
 		w.want(w.ask("n2", "POST", "a", refuses, withID), "409 1")
 		w.want(w.post("a", "", withID), string(fsm.KeyReused))
 		w.want(w.post("a", refuses, withID, "Authorization: other"), string(fsm.KeyReused))
@@ -138,7 +139,7 @@ func TestARepeatGetsTheFirstResponseUntilItsReceiptExpires(t *testing.T) {
 			t.Errorf("the runs are %+v", runs)
 		}
 
-		w.skip(durablekeys.DefaultIdempotencyTTL + 5*time.Minute)
+		w.serve(durablekeys.DefaultIdempotencyTTL + 5*time.Minute)
 		if left := w.stored("r"); left != 0 {
 			t.Errorf("%d receipts are left", left)
 		}

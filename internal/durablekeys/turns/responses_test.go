@@ -238,7 +238,7 @@ func TestAKeysShareOutlastsItsLeaderButNotItsReceipts(t *testing.T) {
 			t.Errorf("the next leader has accepted %d more", more)
 		}
 
-		w.skip(durablekeys.DefaultIdempotencyTTL + 5*time.Minute)
+		w.serve(durablekeys.DefaultIdempotencyTTL + 5*time.Minute)
 		w.want(w.post("a", "", idOf(-1)), "200 1")
 	})
 }

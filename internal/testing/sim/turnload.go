@@ -251,12 +251,12 @@ func (t *turnLoad) readLast(key string) *turnRun {
 	return nil
 }
 
-// leftOvers returns the stored entries that do not expire, other than the heads, values and floors of keys. They are
-// outboxes, pairs, messages, receipts, alarms, tasks or listeners.
+// leftOvers returns the stored entries that do not expire, other than the heads, values and floors of keys, and receipt clocks.
+// They are outboxes, pairs, messages, receipts, alarms, tasks or listeners.
 func (t *turnLoad) leftOvers(ctx context.Context) (names []string) {
 	note := func(page []*store.Entry) error {
 		for _, e := range page {
-			if kind, _, _ := strings.Cut(e.Key, "{"); e.At == 0 && kind != "k" && kind != "v" && kind != "f" {
+			if kind, _, _ := strings.Cut(e.Key, "{"); e.At == 0 && kind != "k" && kind != "v" && kind != "f" && kind != "y" {
 				names = append(names, e.Key)
 			}
 		}
