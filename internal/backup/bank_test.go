@@ -42,8 +42,12 @@ type bank struct {
 }
 
 func inBank(t *testing.T, data fsm.Keyspace, test func(*bank)) {
+	inBankAt(t, fsm.NewestLevel, data, test)
+}
+
+func inBankAt(t *testing.T, level int, data fsm.Keyspace, test func(*bank)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bank{World: storetest.New(t, nil, "n1", "n2", "n3"), t: t, key: peer.NewSecret(), stopNode: map[string]func(){}}
+		b := &bank{World: storetest.NewAt(t, level, nil, "n1", "n2", "n3"), t: t, key: peer.NewSecret(), stopNode: map[string]func(){}}
 		defer b.Close()
 
 		data.Name = bankData
