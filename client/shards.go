@@ -60,6 +60,9 @@ type KeyspaceUsage struct {
 	Bytes int64 `json:"bytes"`
 	// DiskOnlyBytes is the part of Bytes that takes no memory: the large values of durable keys.
 	DiskOnlyBytes int64 `json:"diskOnlyBytes,omitempty"`
+	// OverdueReceiptBytes is the size of the receipts of durable keys that are kept past the default idempotency TTL. They are
+	// not part of Bytes, and count against no limit.
+	OverdueReceiptBytes int64 `json:"overdueReceiptBytes,omitempty"`
 	// QuotaBytes is the keyspace's quota, if it has one.
 	QuotaBytes int64 `json:"quotaBytes,omitempty"`
 	// Eviction is "noeviction", "volatile-ttl" or "allkeys-random".

@@ -94,10 +94,11 @@ func (n *Node) keyDisks() map[string]diagnosis.KeyDisk {
 type storeCollector struct{ store *store.Store }
 
 var (
-	storeBytes      = prometheus.NewDesc("paceline_store_memory_bytes", "Memory that all replicas on this node take, with tombstones.", nil, nil)
+	storeBytes      = prometheus.NewDesc("paceline_store_memory_bytes", "Memory that all replicas on this node take, with tombstones and without overdue receipts.", nil, nil)
 	storeTombstones = prometheus.NewDesc("paceline_store_tombstone_bytes", "Memory that deleted keys still take on this node.", nil, nil)
+	storeOverdue    = prometheus.NewDesc("paceline_store_overdue_receipt_bytes", "Memory that receipts past the default idempotency TTL take on this node. It counts against no limit.", nil, nil)
 	storeLimit      = prometheus.NewDesc("paceline_store_memory_limit_bytes", "Memory in use from which writes to this node's replicas are refused; 0 for no limit.", nil, nil)
-	storeDisk       = prometheus.NewDesc("paceline_store_disk_bytes", "Disk space that the keys and values of all replicas on this node take, without their old versions.", nil, nil)
+	storeDisk       = prometheus.NewDesc("paceline_store_disk_bytes", "Disk space that the keys and values of all replicas on this node take, without their old versions and overdue receipts.", nil, nil)
 	storeDiskLimit  = prometheus.NewDesc("paceline_store_disk_limit_bytes", "Disk space in use from which large values of durable keys are refused; 0 for no limit.", nil, nil)
 	storeFaults     = prometheus.NewDesc("paceline_store_replica_faults_total",
 		"Replicas on this node that were found with a fault, by kind: lost_writes, waiting, unchecked, set_aside, differs, bad_value or lost_value.", []string{"kind"}, nil)
@@ -114,7 +115,7 @@ var (
 // Describe implements [prometheus.Collector].
 func (storeCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		storeBytes, storeTombstones, storeLimit, storeDisk, storeDiskLimit, storeFaults,
+		storeBytes, storeTombstones, storeOverdue, storeLimit, storeDisk, storeDiskLimit, storeFaults,
 		keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceDiskOnly, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
 	} {
 		out <- d
@@ -130,6 +131,7 @@ func (c storeCollector) Collect(out chan<- prometheus.Metric) {
 	own, keyspaces := c.store.LocalUsage()
 	gauge(storeBytes, own.Bytes)
 	gauge(storeTombstones, own.Tombstones)
+	gauge(storeOverdue, own.Overdue)
 	gauge(storeLimit, own.Limit)
 	gauge(storeDisk, own.DiskBytes)
 	gauge(storeDiskLimit, own.DiskLimit)

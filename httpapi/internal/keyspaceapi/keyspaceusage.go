@@ -63,7 +63,7 @@ func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keysp
 	}
 
 	st.Usage = &client.KeyspaceUsage{
-		Keys: u.Keys, Expiring: u.Expiring, Bytes: u.Bytes, DiskOnlyBytes: u.DiskOnly, QuotaBytes: u.Quota,
+		Keys: u.Keys, Expiring: u.Expiring, Bytes: u.Bytes, DiskOnlyBytes: u.DiskOnly, OverdueReceiptBytes: u.Overdue, QuotaBytes: u.Quota,
 		Eviction: u.Eviction, Refused: u.Refused, Evicted: u.Evicted, Silent: u.Silent,
 	}
 	for _, n := range u.Nodes {

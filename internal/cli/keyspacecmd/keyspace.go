@@ -404,6 +404,9 @@ func usageText(u *client.KeyspaceUsage) string {
 	}
 
 	parts := []string{format.Count(int(u.Keys), "key") + ", " + memory}
+	if u.OverdueReceiptBytes > 0 {
+		parts = append(parts, format.Bytes(u.OverdueReceiptBytes)+" more in overdue receipts")
+	}
 	if u.Eviction != fsm.NoEviction {
 		parts = append(parts, fmt.Sprintf("%s evicted (%s)", format.Count(int(u.Evicted), "key"), u.Eviction))
 	}
