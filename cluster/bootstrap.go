@@ -105,7 +105,7 @@ func (f *founding) tryBootstrap(ctx context.Context) string {
 		return "this node must be admitted by a leader that has a quorum without it"
 	}
 	if f.door.knowsCluster() {
-		return "this node holds the key of an existing cluster and must be admitted by its leader; to bootstrap a new cluster, empty the data directory, except for volumes/"
+		return "this node holds the key of an existing cluster and must be admitted by its leader"
 	}
 	if f.cfg.NonVoter {
 		return "this node is a non-voter and must be admitted by a leader"

@@ -164,7 +164,7 @@ func (f *foreignPeers) visitors() (list []ForeignPeer) {
 
 // logNew logs what was not found the last time.
 func (f *foreignPeers) logNew(found []ForeignPeer) {
-	const rejoin = "stop it, empty its data directory except for volumes/, and start it with the command that `paceline node invite` prints on a member of the original cluster, adding its old --name and --zone"
+	const rejoin = "stop it, " + moveDataAside + ", and start it with the command that `paceline node invite` prints on a member of the original cluster, adding its old --name and --zone"
 
 	before := f.list()
 	for _, p := range found {

@@ -133,7 +133,7 @@ func (g *gossip) joinOnce(ctx context.Context, addrs []string) error {
 		case err := <-results:
 			if text, is := peer.ForeignIn(err); is {
 				refused = fsm.Errorf(fsm.Conflict, "cluster", "", "%s", text).
-					WithHint("this data directory belongs to another cluster, not that of the join peers: fix --join, or use a --data-dir that is empty except for volumes/")
+					WithHint("this data directory belongs to another cluster, not that of the join peers: fix --join, or use another --data-dir")
 			} else if text, is := peer.KeylessIn(err); is {
 				refused = fsm.Errorf(fsm.Conflict, "", "", "the cluster cannot be joined: %s", text)
 			}

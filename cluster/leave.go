@@ -132,7 +132,7 @@ func shardsHint(s *fsm.State, k *fsm.Keyspace, name string, running bool) string
 	case !running && k.IsReshardTarget() && lacksOtherReplica(s, k, name):
 		return fmt.Sprintf("start it again, or stop the reshard: `paceline keyspace reshard %s --abort`", k.ListedName())
 	case !running && !k.InMemory && lacksOtherReplica(s, k, name):
-		return fmt.Sprintf("no other node is known to have all their data: start it again; if it is permanently gone, run `paceline keyspace recover %s --accept-loss` first", k.Name)
+		return fmt.Sprintf("no other node is known to have all their data: start it again; if it is permanently gone, run `paceline keyspace recover %s --accept-loss` first, which gives up the keys that only it has", k.Name)
 	case others == 0:
 		return "no other node can take them: add a node, or undrain one"
 	case others < k.MinInSync:

@@ -483,7 +483,7 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 	ms.markLeft()
 	if ms.self.role() != roleLeaving {
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
-			WithHint("to rejoin, empty its --data-dir except for volumes/, and start it with an invitation from `paceline node invite`, run on a member"))
+			WithHint("to join again, %s, and start it with an invitation from `paceline node invite`, run on a member", moveDataAside))
 	}
 	return nil, nil
 }
@@ -492,6 +492,6 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 func (ms *members) markLeft() {
 	ms.hasLeft.Store(true)
 	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
-		ms.log.Error("cannot record that the node has left; empty its --data-dir, except for volumes/, before restarting it", "error", err)
+		ms.log.Error("cannot record that the node has left", "error", err, "hint", "before you restart the node, "+moveDataAside)
 	}
 }

@@ -101,7 +101,7 @@ func (p *presence) checkTwin(ctx context.Context) error {
 		return nil // the other process is gone, or it is this one
 	}
 	return fsm.Errorf(fsm.Conflict, "node", p.cfg.Name, "is already running at %s", twin.Peer).
-		WithHint("node names must be unique; give one of the two a different --name and a --data-dir that is empty except for volumes/")
+		WithHint("node names must be unique; give the new machine a different --name and another --data-dir, and leave the original's as it is")
 }
 
 // claimName tells the other nodes that this process now owns its name.

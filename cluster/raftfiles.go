@@ -30,7 +30,7 @@ type raftFiles struct {
 
 func errUnusable(dir string, err error) error {
 	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "contains an unusable Raft log: %v", err).
-		WithHint("empty the node's --data-dir except for volumes/, and let the node rejoin; a single node needs a backup")
+		WithHint("if the other nodes have a leader, %s; a single node needs a backup", moveRaftAside)
 }
 
 // open opens the stores. If the log is damaged, the node gets empty stores in memory and waits

@@ -171,7 +171,7 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 	want := cmp.Or(d.logStore, has, LogStoreWAL)
 	if has == LogStoreWAL && want != has {
 		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "contains a Raft log in the wal format").
-			WithHint("start without --raft-log-store; to change the store, remove the node, empty its --data-dir except for volumes/, and let it rejoin")
+			WithHint("start without --raft-log-store; the store cannot be changed back")
 	}
 	if has == LogStoreBolt || want == LogStoreBolt {
 		if err := checkStores(s); err != nil {
@@ -364,7 +364,7 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
 		return id, fsm.Errorf(fsm.Invalid, "data directory", dir, "has a corrupt identity file: %v", err).
-			WithHint("restore the file %s, or empty the node's --data-dir except for volumes/, and let the node rejoin", fileIdentity)
+			WithHint("restore the file %s; or, if the other nodes have a leader, %s", fileIdentity, moveRaftAside)
 	}
 	switch {
 	case id.Level > fsm.NewestLevel:
@@ -375,10 +375,10 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 			WithHint("upgrade paceline on this node")
 	case id.Name != name:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "belongs to node %s, not to %s", id.Name, name).
-			WithHint("start with --name %s, or with a --data-dir that is empty except for volumes/", id.Name)
+			WithHint("start with --name %s, or with another --data-dir", id.Name)
 	case id.Left:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "belongs to a node that left its cluster").
-			WithHint("empty the node's --data-dir except for volumes/, and let the node rejoin")
+			WithHint("to join again, %s", moveDataAside)
 	}
 	return id, nil
 }

@@ -143,6 +143,28 @@ func damagedLog(t *testing.T, f *fleet) {
 	}
 }
 
+// TestNodeWithACorruptIdentityRejoinsWithItsStore follows the hint of that error. The node has the only replica of some shards.
+func TestNodeWithACorruptIdentityRejoinsWithItsStore(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f := running(t, 3)
+	f.keyspace(fsm.Keyspace{Name: "single", Shards: 16, Replicas: 1})
+	f.putCanaries("single")
+
+	shard, err := f.any().LookupKey(t.Context(), "single", "0")
+	must(t, err)
+	n := f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return n.name == shard.InSync[0] })]
+	n.kill()
+	raft := filepath.Join(n.dir, "raft")
+	alter(t, filepath.Join(raft, "cluster.json"), func(b []byte) []byte { return b[:len(b)/2] })
+	n.refuses("rename the directory raft")
+
+	must(t, os.Rename(raft, raft+".old"))
+	n.start()
+	f.whole()
+	f.expectCanaries("single")
+}
+
 // healsOrRefuses waits until a node is ready or has ended, and looks at how.
 func (n *node) healsOrRefuses(what string) {
 	n.f.t.Helper()

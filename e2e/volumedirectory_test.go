@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// TestDataDirectoryWithOnlyVolumes follows the advice to empty a data directory except for volumes/:
+// TestDataDirectoryWithOnlyVolumes follows the advice to reset a data directory, which leaves only volumes/:
 // first on the volume's node, then on all nodes.
 func TestDataDirectoryWithOnlyVolumes(t *testing.T) {
 	t.Parallel()

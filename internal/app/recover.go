@@ -30,7 +30,7 @@ Without --force it changes nothing and prints the last index of the node's log.
 Use --force on one node only, the survivor with the highest index.
 
 Never empty the data directory of a survivor: it holds volumes, keyspace data and
-artifacts that may exist nowhere else. On the other survivors, delete the
+artifacts that may exist nowhere else. On the other survivors, rename the
 directory "raft" in it and nothing else.
 
 This is one step of a procedure that also needs "paceline keyspace recover".
@@ -70,7 +70,7 @@ func recoveryHint(dryRun bool) string {
 			"the one with the highest. See " + recoveryProcedure
 	}
 
-	return "Done. Start this node. On the other survivors, delete only the directory raft: the rest of the\n" +
+	return "Done. Start this node. On the other survivors, rename only the directory raft: the rest of the\n" +
 		"data directory may hold the last copy of your data. Keyspaces need \"paceline keyspace recover\".\n" +
 		"Continue with " + recoveryProcedure
 }

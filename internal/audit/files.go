@@ -58,7 +58,7 @@ func openFiles(dir string) (*files, error) {
 		err = json.Unmarshal(raw, &f.Coverage)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot read the audit trail's %s; delete the directory %s to refetch its records from other nodes: %w", fileCoverage, dir, err)
+		return nil, fmt.Errorf("cannot read the audit trail's %s; rename the directory %s, and the node fetches the records that other nodes have: %w", fileCoverage, dir, err)
 	}
 	f.To = f.Begin - 1
 	entries, err := os.ReadDir(dir) // in the order of their names

@@ -17,7 +17,8 @@ func (d *diagnosis) rejoinHint(name string) string {
 	if has && row.Zone != "" {
 		flags += " --zone " + row.Zone
 	}
-	return "stop it, empty its data directory except for volumes/, and start it with the command that paceline node invite prints on a member of the original cluster, adding " + flags
+	return "stop it, move everything but volumes/ out of its --data-dir (keep those files, which may have the only copy of some data), " +
+		"and start it with the command that paceline node invite prints on a member of the original cluster, adding " + flags
 }
 
 // nodeRemoved names the nodes that the leader removed because they were down.
@@ -58,7 +59,7 @@ func foreignNode(d *diagnosis) {
 		return
 	}
 
-	// Emptying a node that has peers would be the wrong advice: an accidental cluster has one node.
+	// Resetting a node that has peers would be the wrong advice: an accidental cluster has one node.
 	hint := "check --join and the cluster key on those machines, or, if one of their nodes had this address, remove that node there"
 	if len(d.Cluster.Members) == 1 {
 		hint = "if node " + d.Node + " lost its data directory and founded a second cluster: " + d.rejoinHint(d.Node) + ". Otherwise " + hint

@@ -36,12 +36,12 @@ func TestSecondCluster(t *testing.T) {
 	c.in.Cluster.Foreign = []client.ForeignPeer{{Address: "192.0.2.2"}, {Address: "192.0.2.3"}}
 	found := c.expect("foreign_node n1")[0]
 	contains(t, found.Message, "192.0.2.2, 192.0.2.3")
-	if strings.Contains(found.Hint, "empty") {
-		t.Errorf("a node with peers is told to empty its data directory: %s", found.Hint)
+	if strings.Contains(found.Hint, "move everything") {
+		t.Errorf("a node with peers is told to reset its data directory: %s", found.Hint)
 	}
 
 	c.in.Cluster.Quorum, c.in.Cluster.Members = client.Quorum{Voters: 1, Healthy: 1}, c.in.Cluster.Members[:1]
-	contains(t, c.expect("foreign_node n1")[0].Hint, "founded a second cluster")
+	contains(t, c.expect("foreign_node n1")[0].Hint, "founded a second cluster: stop it, move everything")
 }
 
 func TestDeadMemberBlocksTheUpgrade(t *testing.T) {

@@ -81,7 +81,7 @@ func newestProcess(s *fsm.State, name string) (newest uint64) {
 func (n *Node) outdated(newest uint64) error {
 	if n.known || n.env.Storage != nil {
 		return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is registered by a newer process").
-			WithHint("node names must be unique; start one of the two with a different --name and a --data-dir that is empty except for volumes/")
+			WithHint("node names must be unique; give the new machine a different --name and another --data-dir, and leave the original's as it is")
 	}
 	if err := writeIncarnation(n.cfg.DataDir, newest); err != nil {
 		return err

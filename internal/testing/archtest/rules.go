@@ -75,6 +75,8 @@ func Rules() []Rule {
 			Why: "init hides the order of things; tables and constructors show it"},
 		{Name: "log-keys", check: checkLogKeys,
 			Why: "of two values under one key, readers of JSON see one"},
+		{Name: "advice-to-empty", check: checkAdviceToEmpty,
+			Why: "whoever follows such a hint may delete the only copy of some data"},
 		{Name: "user-files", check: checkUserFiles, Waivable: true, Ratchet: true,
 			Why: "a reader that opens a file itself misses encodings, line ends and limits"},
 		{Name: "file-writes", check: checkFileWrites, Waivable: true,

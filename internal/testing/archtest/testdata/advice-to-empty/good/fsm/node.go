@@ -1,0 +1,3 @@
+package fsm
+
+const stored = "start it with an empty --data-dir"
