@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -193,6 +194,30 @@ func TestLateVoterDiesAfterALoserHasDiscardedItsLog(t *testing.T) {
 		sees(t, losers[0], "shared", "new29")
 		f.start(late)
 		f.converge("without-the-late-voter", "lost0")
+	})
+}
+
+// The loser has given up its vote, so the two others cannot elect a leader.
+func TestAdmittedLoserNamesTheDeadWinner(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f, loser, reverted, away := revertedFleet(t, putLater, neverOld)
+		f.goOnWithout(reverted, away, 3)
+		winner := f.leader()
+
+		f.start(loser)
+		<-loser.Done()
+		f.kill(winner)
+		f.restarts(loser)
+		f.until("the loser names the winner", func() bool { return slices.Equal(loser.AwaitedVoters(within(t)), []string{winner.name}) })
+		if s := loser.Status(); s.ClusterID == "" || len(s.Members) > 0 {
+			t.Errorf("status cannot recognize a rejoining node by %+v", s)
+		}
+
+		f.start(winner)
+		f.converge("new0", "later")
+		if awaited := loser.AwaitedVoters(within(t)); awaited != nil {
+			t.Errorf("the loser still waits for %v", awaited)
+		}
 	})
 }
 

@@ -25,6 +25,27 @@ func (c *Cluster) LoglessVoters(ctx context.Context) (names []string, newest str
 	return names, newest
 }
 
+// AwaitedVoters returns the voters that do not respond, if this node has no log, and no node has a leader. It learns who the voters
+// are from the newest log of another node, and returns nil without one.
+func (c *Cluster) AwaitedVoters(ctx context.Context) (names []string) {
+	if !c.consensus.status().started || hasLeader(c.consensus) || len(c.consensus.servers()) > 0 {
+		return nil
+	}
+
+	survey := c.surveyLogs(ctx)
+	if knowsLeader(survey) {
+		return nil
+	}
+
+	for _, voter := range survey[newestVoter(survey)].Voters {
+		if _, hasResponded := survey[voter]; !hasResponded {
+			names = append(names, voter)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // surveyLogs returns the progress of this node, and of each running one that may be a voter.
 func (c *Cluster) surveyLogs(ctx context.Context) map[string]progress {
 	voters := c.consensus.servers().voters()
@@ -54,18 +75,39 @@ func (c *Cluster) surveyLogs(ctx context.Context) map[string]progress {
 	return survey
 }
 
+// knowsLeader reports whether any node of a survey has a leader.
+func knowsLeader(survey map[string]progress) bool {
+	for _, its := range survey {
+		if its.Leader != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// newestVoter returns the node with the newest log among those that are voters by their own logs, or "".
+func newestVoter(survey map[string]progress) (newest string) {
+	var end logEnd
+	for _, node := range slices.Sorted(maps.Keys(survey)) {
+		its := survey[node]
+		if own := (logEnd{its.LastTerm, its.Last}); slices.Contains(its.Voters, node) && end.isBehind(own) {
+			end, newest = own, node
+		}
+	}
+	return newest
+}
+
 // findLogless is [Cluster.LoglessVoters] for a survey. The newest log says who the voters are. Without one, all nodes count.
 func findLogless(survey map[string]progress) (names []string, newest string) {
+	if knowsLeader(survey) {
+		return nil, ""
+	}
+
 	nodes := slices.Sorted(maps.Keys(survey))
+	newest = newestVoter(survey)
 	voters, end := nodes, logEnd{}
-	for _, node := range nodes {
-		its := survey[node]
-		if its.Leader != "" {
-			return nil, ""
-		}
-		if own := (logEnd{its.LastTerm, its.Last}); slices.Contains(its.Voters, node) && end.isBehind(own) {
-			voters, end, newest = its.Voters, own, node
-		}
+	if newest != "" {
+		voters, end = survey[newest].Voters, logEnd{survey[newest].LastTerm, survey[newest].Last}
 	}
 
 	withLog := 0

@@ -27,6 +27,8 @@ func noLeader(d *diagnosis) {
 		d.report("", d.lastHeard(), d.loglessHint(),
 			"%s; %s cannot vote with an outdated, damaged or empty Raft log, and too few other voters are running to repair that%s",
 			effect, format.Noun(len(d.LoglessVoters), "node")+" "+listNames(d.LoglessVoters), d.ownLogProblem())
+	case d.State.Index() == 0 && d.Cluster.ID != "" && len(d.Cluster.Members) == 0:
+		d.reportRejoining()
 	case d.State.Index() == 0:
 		d.report("", d.lastHeard(), "start the other nodes, and check this node's --join and --bootstrap-expect",
 			"node %s has no leader and no state: it has not joined a cluster yet%s", d.Node, because(d.Cluster.Problem))
@@ -40,6 +42,28 @@ func noLeader(d *diagnosis) {
 		d.report("", d.lastHeard(), "bring a majority of the voters back; if they are permanently lost: paceline recover --help",
 			"%s; %d of %d voters are reachable from node %s", effect, q.Healthy, q.Voters, d.Node)
 	}
+}
+
+// reportRejoining describes a node that has been in a cluster, and has no log now. Only a leader can admit it.
+func (d *diagnosis) reportRejoining() {
+	awaited, hint := "a leader", "check whether the other nodes have a leader (paceline status --endpoint ADDRESS), and if not, start a majority of the voters"
+	if count := len(d.AwaitedVoters); count > 0 {
+		awaited = format.Noun(count, "voter") + " " + listNames(d.AwaitedVoters)
+		hint = "start " + awaited + "; if that is not possible: paceline recover --help"
+	}
+	hint += ". Do not empty this node's data directory"
+
+	var dirs []string
+	for _, l := range d.Reports[d.Node].Losses {
+		dirs = append(dirs, l.Dir)
+	}
+
+	how := "with an empty log"
+	if len(dirs) > 0 {
+		how = "after a fork of the log"
+		hint += ": the only copy of the lost changes may be in " + listNames(dirs)
+	}
+	d.report("", time.Time{}, hint, "node %s has no leader: it is rejoining its cluster %s, and waits for %s%s", d.Node, how, awaited, because(d.Cluster.Problem))
 }
 
 // loglessHint returns the remedy for a quorum that is lost because voters have no usable log.

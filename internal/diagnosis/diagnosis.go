@@ -45,6 +45,8 @@ type Evidence struct {
 	// NewestLog is then the running voter with the newest log; "" if none has one.
 	LoglessVoters []string
 	NewestLog     string
+	// AwaitedVoters are the voters that do not respond, if this node has neither a log nor a leader.
+	AwaitedVoters []string
 	// KeyspaceBytes has the size of one copy of each keyspace, without the keys that it may evict.
 	KeyspaceBytes map[string]int64
 	// KeyMemory has what the keyspaces take on each node, by its name.

@@ -183,6 +183,27 @@ func TestVotersWithoutLogs(t *testing.T) {
 	}
 }
 
+func TestRejoiningNodeNamesTheVoterThatItAwaits(t *testing.T) {
+	in := diagnosis.Input{Node: "n3", State: fsm.NewState()}
+	want := func(message, hint string) {
+		t.Helper()
+		problems := diagnosis.Diagnose(in).Problems
+		p := problems[slices.IndexFunc(problems, func(p client.StatusProblem) bool { return p.Code == "no_leader" })]
+		contains(t, p.Message, message)
+		contains(t, p.Hint, hint)
+	}
+	want("it has not joined a cluster yet", "--join")
+
+	in.Cluster.ID = "c"
+	want("it is rejoining its cluster with an empty log, and waits for a leader", "start a majority of the voters")
+
+	in.AwaitedVoters = []string{"n1"}
+	want("with an empty log, and waits for voter n1", "start voter n1")
+
+	in.Reports = map[string]diagnosis.Report{"n3": {Losses: []diagnosis.Loss{{Dir: "log.set-aside/1"}}}}
+	want("after a fork of the log, and waits for voter n1", "Do not empty this node's data directory: the only copy of the lost changes may be in log.set-aside/1")
+}
+
 func TestEmptyNode(t *testing.T) {
 	r := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: fsm.NewState()})
 	if got := fmt.Sprint(len(r.Problems), len(r.Warnings)); got != "1 0" || r.Problems[0].Code != "no_leader" {

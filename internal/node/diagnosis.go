@@ -215,6 +215,7 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		KeyDisks:         n.keyDisks(),
 		LoglessVoters:    logless,
 		NewestLog:        newestLog,
+		AwaitedVoters:    n.cluster.AwaitedVoters(ctx),
 	}
 }
 
