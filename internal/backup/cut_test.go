@@ -3,7 +3,9 @@ package backup_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -189,6 +191,70 @@ func TestBackupGivesUpANodeThatKeepsRestarting(t *testing.T) {
 			b.t.Errorf("after %d restarts: %v", restarts, err)
 		}
 	})
+}
+
+// overtakingDisk restarts n2 with all values in its log. overtake presses its disk, so that it drops the records of all cuts.
+func (b *bank) overtakingDisk() (overtake func()) {
+	const ample, pressed = 1 << 40, 90 << 20
+	disk := b.kill("n2")
+	disk.IsEager, disk.Free = true, new(atomic.Int64)
+	disk.Free.Store(ample)
+	b.Start("n2", disk)
+	b.runTurns("n2")
+
+	return func() {
+		defer b.keepPaying()()
+		_, frozenAt := disk.Bounds()
+		for range 20 {
+			b.pass(2 * time.Second)
+			disk.Free.Store(pressed)
+			b.pass(time.Second)
+			disk.Free.Store(ample)
+			if first, _ := disk.Bounds(); first > frozenAt {
+				return
+			}
+		}
+		b.t.Error("the cleaner has not overtaken the cut")
+	}
+}
+
+func TestOvertakenBackupBeginsAgain(t *testing.T) {
+	for name, overtakings := range map[string]int{"once": 1, "every time": 5} {
+		t.Run(name, func(t *testing.T) {
+			inBank(t, fsm.Keyspace{Shards: 3, Replicas: 1}, func(b *bank) {
+				overtake := b.overtakingDisk()
+				stop := b.keepPaying()
+				b.pass(time.Second)
+				stop()
+
+				attempts, overtaken, overtakenAt := 0, 0, time.Time{}
+				file, err := b.save(func(method, node string) {
+					switch {
+					case node != "n2":
+					case method == freezeCall:
+						attempts++
+						if pause := time.Since(overtakenAt); pause < 2*time.Second {
+							b.t.Errorf("attempt %d begins after %s of virtual time", attempts, pause)
+						}
+					case method == pageCall && overtaken < min(attempts, overtakings):
+						overtake()
+						overtaken, overtakenAt = attempts, time.Now()
+					}
+				})
+
+				if overtakings == 5 {
+					if attempts != 5 || !regexp.MustCompile(`n2.* lacks at least \d+ MiB`).MatchString(fmt.Sprint(err)) {
+						b.t.Errorf("after %d attempts: %v", attempts, err)
+					}
+					return
+				}
+				if attempts != 2 || err != nil {
+					b.t.Fatalf("after %d attempts: %v", attempts, err)
+				}
+				b.checkBackup(file)
+			})
+		})
+	}
 }
 
 // The only copy of the data may be the one that needs a backup most.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -15,6 +17,18 @@ import (
 
 // maxLostCuts is how often a keyspace begins again because a node has lost its frozen shards.
 const maxLostCuts = 4
+
+// lostCutPauses let a store finish the compaction that has overtaken a cut, which would overtake the next one too.
+var lostCutPauses = async.Backoff{First: 2 * time.Second, Max: 15 * time.Second}
+
+// pauseAfterLostCuts waits before another attempt. It leaves time for the other parts of a backup with a timeout.
+func pauseAfterLostCuts(ctx context.Context, count int) {
+	pause := lostCutPauses.Nth(count)
+	if deadline, isLimited := ctx.Deadline(); isLimited {
+		pause = min(pause, time.Until(deadline)/10)
+	}
+	async.Sleep(ctx, pause) // the next attempt reports the end of ctx
+}
 
 // shardReader passes the pages of a shard to take.
 type shardReader func(ctx context.Context, shard int, take func([]*store.Entry) error) error
@@ -32,6 +46,7 @@ func (v *saver) saveKeyspace(ctx context.Context, k *fsm.Keyspace) error {
 			k = now
 		case fsm.KindOf(failure) == turns.CutLost && lostCuts < maxLostCuts:
 			lostCuts++
+			pauseAfterLostCuts(ctx, lostCuts)
 		default:
 			return nil
 		}

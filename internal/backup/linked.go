@@ -106,9 +106,13 @@ func (v *saver) saveSet(ctx context.Context, set []*fsm.Keyspace, number int) (f
 			return nil, nil
 		}
 
-		mayPass := v.updateLayouts(set) || fsm.KindOf(failure) == turns.CutLost
+		isLost := fsm.KindOf(failure) == turns.CutLost
+		mayPass := v.updateLayouts(set) || isLost
 		if !mayPass || lostCuts == maxLostCuts {
 			break
+		}
+		if isLost {
+			pauseAfterLostCuts(ctx, lostCuts+1)
 		}
 	}
 

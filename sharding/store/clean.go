@@ -85,7 +85,7 @@ func (c *cleaner) awaitsRelease(ctx context.Context) bool {
 }
 
 // oldestHeld returns the oldest record that a frozen table may read; 0 for none. If the disk is about to be full, only tables
-// that must be set aside count: copies begin again, and backups and jobs fail.
+// that must be set aside count: copies and backups begin again, and exports and jobs fail.
 func (c *cleaner) oldestHeld() uint64 {
 	var aside, others uint64
 	c.e.each(func(s *shard) {
@@ -204,8 +204,7 @@ func (c *cleaner) trim(ctx context.Context) error {
 		return err
 	}
 
-	err := c.e.disk.DropBefore(keep)
-	if err != nil {
+	if err := c.e.space.dropBefore(keep); err != nil {
 		c.e.log.Warn("cannot truncate the store's log", "error", err)
 		return err
 	}

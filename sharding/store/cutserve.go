@@ -110,6 +110,7 @@ func (f *frozenShard) freeze(ctx context.Context, e *engine, cut uint64) bool {
 
 	_, f.committed = s.Told(e.number)
 	table, now := e.freeze(s, s.Freeze()), e.cluster.Now().UnixMilli()
+	table.overtaken = cutLost // the backup begins again
 	e.cuts.releaseWith(cut, table.release)
 	f.list = sync.OnceValue(func() listing { return table.list("", now) })
 	return s.claim() == f.claim

@@ -50,6 +50,10 @@ type diskSpace struct {
 	compacting atomic.Bool
 	// rewritten is how much of the live data an erasure has written again, and the log holds twice until that ends.
 	rewritten atomic.Int64
+	// freed is the sum of the bytes that the cleaner has dropped from the log.
+	freed atomic.Int64
+	// dropping is held from the first deletion of a file until freed includes it.
+	dropping sync.Mutex
 	// wasPressed is [diskSpace.isPressed] at the last measurement.
 	wasPressed atomic.Bool
 	// refusesCopies is set while the store is full, and what it would have to copy does not fit.
@@ -103,7 +107,36 @@ func (d *diskSpace) isPressed() bool {
 }
 
 func (d *diskSpace) isPressedWith(free, live int64) bool {
-	return free < d.neededToCompact(live, 0)+live/4+2*diskHeadroom
+	return free < d.neededForHolds(live)
+}
+
+// neededForHolds returns the free space below which the cleaner drops the records of frozen tables.
+func (d *diskSpace) neededForHolds(live int64) int64 {
+	return d.neededToCompact(live, 0) + live/4 + 2*diskHeadroom
+}
+
+// dropBefore deletes the log's records before one, and counts the space that this frees.
+func (d *diskSpace) dropBefore(record uint64) error {
+	d.dropping.Lock()
+	defer d.dropping.Unlock()
+
+	size := d.e.disk.Size()
+	err := d.e.disk.DropBefore(record)
+	d.freed.Add(max(0, size-d.e.disk.Size()))
+	return err
+}
+
+// errOvertaken returns the error of a frozen table whose records were dropped. It names the space that the disk would lack
+// now if it had kept them. freedBefore is [diskSpace.freed] at the freeze.
+func (d *diskSpace) errOvertaken(kind fsm.Kind, freedBefore int64) error {
+	needed := d.neededForHolds(d.liveBytes())
+
+	d.dropping.Lock()
+	defer d.dropping.Unlock()
+	free, _ := d.free() // only a disk that is measured can be pressed
+	missing := needed - free + d.freed.Load() - freedBefore
+	return fsm.Errorf(kind, "node", d.e.node, "had to delete the snapshot that was being read, because its disk lacks at least %d MiB to keep it during writes", max(0, missing)>>20+1).
+		WithHint("enlarge that disk, or try again when there are fewer writes")
 }
 
 // run measures the disk until ctx ends.

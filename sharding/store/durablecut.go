@@ -205,8 +205,11 @@ func (c *durableCut) locator(shard int) func(*fsm.State, fsm.Replicas) (string, 
 	}
 }
 
+// cutLost is the kind of error after which a backup takes a new cut.
+const cutLost = turns.CutLost
+
 func errCutLost(node string) error {
-	return fsm.Errorf(turns.CutLost, "node", node, "has stopped or restarted while its shards were being read").WithHint("try again")
+	return fsm.Errorf(cutLost, "node", node, "has stopped or restarted while its shards were being read").WithHint("try again")
 }
 
 // Close implements [turns.Cut].

@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -17,16 +18,28 @@ type frozenTable struct {
 	shard logged.Shard
 	// release lets the cleaner drop the table's records.
 	release func()
+	// freedBefore is [diskSpace.freed] at the freeze.
+	freedBefore int64
+	// overtaken is the kind of a read's error after the cleaner has dropped the records all the same.
+	overtaken fsm.Kind
 }
 
 // freeze holds the records of a frozen replica until their release. The caller has the shard's lock.
 func (e *engine) freeze(s *shard, content replica.Frozen) frozenTable {
 	items := content.Items()
-	return frozenTable{Frozen: items, e: e, shard: s.loggedID(), release: e.values.Holds.Add(items.Oldest())}
+	return frozenTable{
+		Frozen: items, e: e, shard: s.loggedID(), release: e.values.Holds.Add(items.Oldest()),
+		freedBefore: e.space.freed.Load(), overtaken: fsm.Unavailable,
+	}
 }
 
+// load returns items of the table as entries. Its caller has no lock.
 func (f frozenTable) load(ctx context.Context, items ...item) ([]*Entry, error) {
-	return f.e.load(ctx, f.shard, items)
+	list, err := f.e.load(ctx, f.shard, items)
+	if logged.IsDropped(err) {
+		return nil, f.e.space.errOvertaken(f.overtaken, f.freedBefore)
+	}
+	return list, err
 }
 
 // load returns items of a shard as entries. Its caller has no lock.

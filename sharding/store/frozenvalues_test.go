@@ -1,15 +1,20 @@
 package store_test
 
 import (
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -151,8 +156,9 @@ func TestFrozenLargeValuesGiveWayToAPressedDisk(t *testing.T) {
 			w.awaitShortLogs()
 		})
 
-		if err == nil {
-			t.Error("the reader has not failed")
+		missing := missingSpace(t, err)
+		if isBackup := strings.HasSuffix(t.Name(), "backup"); isBackup != (fsm.KindOf(err) == turns.CutLost) {
+			t.Errorf("the error has the kind %s", fsm.KindOf(err))
 		}
 		for key, value := range got {
 			if value != frozen[key] {
@@ -163,7 +169,29 @@ func TestFrozenLargeValuesGiveWayToAPressedDisk(t *testing.T) {
 			t.Errorf("the store has taken %d dropped values for bad ones", found)
 		}
 		w.wantIntact()
+
+		// The disk lacked about 10 MiB. It reports the same free space after a trim, so the dropped records count as well.
+		if missing < 10*mib+2*largeTotal || missing > 10*mib+6*largeTotal {
+			t.Errorf("%d MiB are said to be missing", missing/mib)
+		}
+		w.disks[0].Free.Store(90*mib + missing)
+		frozen = maps.Clone(w.values)
+		if got, err := w.readValues(read, w.makeGarbage); err != nil || !maps.Equal(got, frozen) {
+			t.Errorf("with that space, the reader has got %d values, which may be wrong: %v", len(got), err)
+		}
 	})
+}
+
+// missingSpace returns the bytes that n1 lacks according to an error.
+func missingSpace(t *testing.T, err error) int64 {
+	t.Helper()
+	match := regexp.MustCompile(`n1.* lacks at least (\d+) MiB`).FindStringSubmatch(fmt.Sprint(err))
+	if match == nil {
+		t.Fatalf("the error names no node and no space: %v", err)
+	}
+
+	mebibytes, _ := strconv.ParseInt(match[1], 10, 64)
+	return mebibytes * mib
 }
 
 func TestFrozenLargeValueThatIsLostFailsItsReader(t *testing.T) {

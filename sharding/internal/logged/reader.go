@@ -173,6 +173,9 @@ func halfOfRest(ctx context.Context) time.Duration {
 	return patience
 }
 
+// IsDropped reports whether a read has failed because the log no longer has the value's record.
+func IsDropped(err error) bool { return errors.Is(err, errDropped) }
+
 // isDamage reports whether an error of [Reader.read] says that the disk does not have the value.
 func isDamage(err error) bool {
 	return err != nil && !errors.Is(err, errSlow) && !errors.Is(err, errDropped) && !errors.Is(err, errClosed)
