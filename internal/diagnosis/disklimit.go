@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -51,6 +52,12 @@ func (d *diagnosis) reportDiskLimit(n *node, message string) {
 	}
 
 	disk := d.KeyDisks[n.name]
+	if usage, isCrowded := d.otherFilesOn(n); isCrowded {
+		hint := "free space on the disk of node " + n.name + ", or enlarge it; see docs/troubleshooting.md#free-disk-space"
+		d.report(n.name, time.Time{}, hint, "node %s: other files have taken much of the space, and %s: keys take %d MiB%s", n.name, message, disk.Bytes>>20, usage)
+		return
+	}
+
 	hint := "delete keys, add nodes, or enlarge the disk of node " + n.name + " to four times its data"
 	largest := ""
 	if k := d.largestKeyspace(disk.ByKeyspace); k != nil {
@@ -58,4 +65,15 @@ func (d *diagnosis) reportDiskLimit(n *node, message string) {
 		hint += durablekeys.MemoryHint(k.Keyspace)
 	}
 	d.report(n.name, time.Time{}, hint, "node %s: %s: %d of %d MiB are used%s", n.name, message, disk.Bytes>>20, disk.Limit>>20, largest)
+}
+
+// otherFilesOn reports whether other files have lowered the limit of a node's disk, which is a share of the space that they
+// leave. usage ends a sentence; it is "" unless the node's last measurement shows those files.
+func (d *diagnosis) otherFilesOn(n *node) (usage string, isCrowded bool) {
+	disk, machine := d.KeyDisks[n.name], d.Reports[n.name].Machine
+	explained := 4*disk.Bytes + 64<<20 // by the keys, their old versions and the logs
+	if machine != nil && machine.Usage.DiskBytes > explained {
+		return fmt.Sprintf(", and %d of %d MiB are used", machine.Usage.DiskBytes>>20, machine.Usage.DiskTotalBytes>>20), true
+	}
+	return "", disk.Limit < 1<<20
 }
