@@ -64,6 +64,9 @@ type Config struct {
 	// HoldFeatureLevel keeps the cluster's feature level from rising above this one while the node
 	// is a member, so that an upgrade can be rolled back. It lowers no level; 0 holds nothing.
 	HoldFeatureLevel int
+	// HoldsForTakeover says that HoldFeatureLevel is no operator's, but the newest level of a process that may still have to return.
+	// Until [Cluster.AllowFeatureLevel], the node then looks like that process, and no status reports a hold.
+	HoldsForTakeover bool
 
 	// Timing is the set of timers; the zero value means LAN.
 	Timing Timing
@@ -248,6 +251,8 @@ func (c Config) self() peerInfo {
 	}
 	if c.HoldFeatureLevel != 0 {
 		me.Level = c.HoldFeatureLevel
+	}
+	if c.HoldFeatureLevel != 0 && !c.HoldsForTakeover {
 		me.Supports = fsm.NewestLevel
 	}
 	return me

@@ -72,7 +72,10 @@ func (w *writes) allowedLevel() (level int, holders []string) {
 
 // AllowFeatureLevel raises the level that [Config].HoldFeatureLevel holds. It cannot lower it.
 func (p *presence) AllowFeatureLevel(level int) {
-	p.dir.setSelf(func(i *peerInfo) { i.Level = max(i.Level, min(level, fsm.NewestLevel)) })
+	p.dir.setSelf(func(i *peerInfo) {
+		i.Level = max(i.Level, min(level, fsm.NewestLevel))
+		i.Supports = fsm.NewestLevel // a level below it is an operator's hold
+	})
 	p.gossip.announce()
 }
 

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -17,31 +18,41 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
 
-// The level must not pass that of a predecessor which may still have to return.
+// The level must not pass that of a predecessor which may still have to return. Only an operator's hold is reported.
 func TestTakeoverHoldsTheFeatureLevel(t *testing.T) {
 	t.Parallel()
-	configs := threeConfigs(t)
-	others := startWith(t, false, configs[:2])
-	successor := startWith(t, false, configs[2:], func(_ *config.Config, env *node.Environment) {
-		env.Sockets, env.Takeover = socket.NewSet(nil), &node.Takeover{Level: fsm.NewestLevel - 1}
-	})[0]
-
-	s, err := others[0].Cluster().StrongState(context.Background())
-	must(t, err)
-	eventually(t, "the other nodes know of the hold", func() bool {
-		for _, m := range others[0].Cluster().Status().Members {
-			if m.HeldFeatureLevel == fsm.NewestLevel-1 {
-				return true
+	const previous = fsm.NewestLevel - 1
+	for name, c := range map[string]struct{ predecessor, hold, shownMeanwhile int }{
+		"without a hold":     {predecessor: previous},
+		"with the same hold": {predecessor: previous, hold: previous, shownMeanwhile: previous},
+		"with a higher hold": {predecessor: previous - 1, hold: previous},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			configs := threeConfigs(t)
+			other := startWith(t, false, configs[:2])[0].Cluster()
+			successor := startWith(t, false, configs[2:], func(cfg *config.Config, env *node.Environment) {
+				cfg.HoldFeatureLevel = c.hold
+				env.Sockets, env.Takeover = socket.NewSet(nil), &node.Takeover{Level: c.predecessor}
+			})[0]
+			shown := func() (level int) {
+				for _, m := range other.Status().Members {
+					level = max(level, m.HeldFeatureLevel)
+				}
+				return level
 			}
-		}
-		return false
-	})
-	if s.Level() == fsm.NewestLevel {
-		t.Fatal("the level has risen before the takeover was complete")
-	}
 
-	successor.CompleteTakeover(t.Context())
-	eventually(t, "the level has risen", func() bool { return others[0].Cluster().State().Level() == fsm.NewestLevel })
+			eventually(t, "the level is the predecessor's", func() bool { return other.State().Level() >= c.predecessor })
+			if level := other.State().Level(); level != c.predecessor || shown() != c.shownMeanwhile {
+				t.Fatalf("during the takeover the level is %d, and a hold of %d is shown", level, shown())
+			}
+
+			successor.CompleteTakeover(t.Context())
+			eventually(t, "only the operator holds the level", func() bool {
+				return other.State().Level() == cmp.Or(c.hold, fsm.NewestLevel) && shown() == c.hold
+			})
+		})
+	}
 }
 
 // A later version takes the sockets by these names.

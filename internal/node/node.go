@@ -292,7 +292,8 @@ func (n *Node) newCluster() (err error) {
 		AdvertisePeer: n.cfg.Advertise, AdvertiseGossip: n.cfg.Advertise, APIAddr: n.cfg.AdvertisedAPI(),
 		BootstrapExpect: n.cfg.BootstrapExpect, Join: n.cfg.Join,
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
-		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
+		HoldsForTakeover: n.heldLevel() != n.cfg.HoldFeatureLevel,
+		Timing:           timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
 		OnDropout: n.diagnostics.instability.noteDropout, OnLoss: n.saveLoss, Conditions: n.conditions, Omit: n.env.Omit,
 	}
