@@ -56,7 +56,7 @@ chmod +x story/server.py
 dev ./story
 hears() { for _ in $(seq 900); do grep -qsF -- "$1" heard && return; sleep 0.1; done; cat heard; return 1; }
 events='Accept: text/event-stream'
-has "$(get /lobby -H "$events" -H 'Origin: http://other.example.com')" '*another origin* 403'
+has "$(get /lobby -H "$events" -H 'Origin: http://other.example.com')" '*origin http://other.example.com may not* 403'
 curl -sN localhost:7780/lobby -H "$events" -H 'Origin: http://localhost:7780' >heard & listener=$!
 hears 'data: welcome'
 has "$(paceline durable get story lobby -o json)" '*"listeners": 1*'

@@ -88,8 +88,7 @@ func (l *keyListener) check() *problem.Response {
 	x := l.x
 	var isAllowed bool
 	if l.shared, isAllowed = outlet.CheckOrigin(x.req, x.isSecure(x.req), originsOf(&x.t.spec)); !isAllowed {
-		return &problem.Response{Status: http.StatusForbidden, Code: "forbidden",
-			Message: "a page of another origin may not listen to this service, unless its --origins lists that origin"}
+		return &problem.Response{Status: http.StatusForbidden, Code: "forbidden", Message: outlet.OriginRefusal(x.req, x.isSecure(x.req))}
 	}
 
 	if c, isHTTP1 := x.to.(*conn); isHTTP1 {

@@ -213,6 +213,7 @@ func TestRefusedListenersGetAResponse(t *testing.T) {
 	f.ask(getOf("/lots/locked", upgrade...)).want(t, 403, "locked")
 	f.ask(getOf("/lots/locked", "Accept: text/event-stream")).want(t, 403, "locked")
 	f.ask(getOf("/lots/a", append(upgrade, "Origin: http://evil.test")...)).wantProblem(t, 403, "forbidden")
+	f.ask(getOf("/lots/a", append(upgrade, "Origin: http://a.test:8080")...)).wantProblem(t, 403, "http://a.test:8080 may not listen to this service at http://a.test,")
 	f.ask(getOf("/lots/a", "Accept: text/event-stream", "Sec-Fetch-Site: same-site")).wantProblem(t, 403, "forbidden")
 	f.ask(getOf("/lots/a", upgrade[:3]...)).wantProblem(t, 400, "invalid")
 	f.ask(getOf("/lots/a", "Connection: Upgrade", "Upgrade: other")).want(t, 200, "POST /|GET /lots/a ")

@@ -1,6 +1,7 @@
 package outlet
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,14 +25,47 @@ func CheckOrigin(req *http1.Request, isSecure bool, listed []string) (share stri
 		return "", string(site) == "same-origin" || (string(site) == "none" && origin == "")
 	}
 
-	page := origin
-	if page == "" {
-		page = strings.ToLower(string(http1.Lookup(req.Fields, "Referer")))
-	}
-	scheme, rest, _ := strings.Cut(page, "://")
-	host, _, _ := strings.Cut(rest, "/")
+	page := pageOrigin(req)
+	scheme, host, _ := strings.Cut(page, "://")
 	isOwnScheme := scheme == "https" || (scheme == "http" && !isSecure) // a balancer that is not trusted may end TLS
 	return "", page == "" || (isOwnScheme && withoutDefaultPort(host, scheme) == withoutDefaultPort(strings.ToLower(string(req.Host)), scheme))
+}
+
+// OriginRefusal returns the message for a request that [CheckOrigin] has refused.
+func OriginRefusal(req *http1.Request, isSecure bool) string {
+	const unless = ", unless its --origins lists that origin"
+	page := pageOrigin(req)
+	if page == "" {
+		return "a page of another origin may not listen to this service" + unless
+	}
+
+	ownHost, ownScheme := strings.ToLower(string(req.Host)), "http"
+	if isSecure {
+		ownScheme = "https"
+	}
+	message := fmt.Sprintf("a page of origin %.100s may not listen to this service at %s://%.100s%s", page, ownScheme, ownHost, unless)
+
+	_, host, _ := strings.Cut(page, "://")
+	isByHost := http1.Lookup(req.Fields, "Sec-Fetch-Site") == nil
+	if isByHost && strings.HasPrefix(host, ownHost+":") {
+		message += "; a proxy in front must pass the Host header with its port"
+	}
+	return message
+}
+
+// pageOrigin returns the origin of the page that has made a request, or "".
+func pageOrigin(req *http1.Request) string {
+	page := http1.Lookup(req.Fields, "Origin")
+	if len(page) == 0 {
+		page = http1.Lookup(req.Fields, "Referer")
+	}
+
+	scheme, rest, isURL := strings.Cut(strings.ToLower(string(page)), "://")
+	if !isURL {
+		return scheme // such as "null"
+	}
+	host, _, _ := strings.Cut(rest, "/")
+	return scheme + "://" + host
 }
 
 func withoutDefaultPort(host, scheme string) string {

@@ -48,3 +48,23 @@ func TestWhichPagesMayListen(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalNamesBothOrigins(t *testing.T) {
+	const unless, port = ", unless its --origins lists that origin", "; a proxy in front must pass the Host header with its port"
+	for _, c := range []struct {
+		name, value string
+		isSecure    bool
+		want        string
+	}{
+		{"Origin", "http://chat.test:8080", false, "origin http://chat.test:8080 may not listen to this service at http://chat.test" + unless + port},
+		{"Origin", "http://chat.test", true, "origin http://chat.test may not listen to this service at https://chat.test" + unless},
+		{"Referer", "https://app.test:8080/secret?token=1", false, "origin https://app.test:8080 may not listen to this service at http://chat.test" + unless},
+		{"Origin", "null", false, "origin null may not listen to this service at http://chat.test" + unless},
+		{"Sec-Fetch-Site", "cross-site", false, "another origin may not listen to this service" + unless},
+	} {
+		req := &http1.Request{Host: []byte("chat.test"), Fields: []http1.Field{{Name: []byte(c.name), Value: []byte(c.value)}}}
+		if got := outlet.OriginRefusal(req, c.isSecure); got != "a page of "+c.want {
+			t.Errorf("%s: %s: got %q", c.name, c.value, got)
+		}
+	}
+}
