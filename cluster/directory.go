@@ -83,6 +83,9 @@ type peerRow struct {
 	heard  time.Time    // when its last byte arrived
 	held   uint64       // the node, in any of its processes, has acknowledged all committed entries up to here
 	acked  notice       // the last entry that it has acknowledged to this leader, committed or not
+
+	// linkNotice is that of the last response of this incarnation to a probe.
+	linkNotice string
 }
 
 // directory is the node's address book. A name belongs to the process with the
@@ -138,7 +141,7 @@ func (d *directory) learn(i peerInfo) {
 		}
 	case i.Inc > row.Inc:
 		if !i.Tentative || row.gossip == StatusDead || row.gossip == StatusLeft {
-			row.peerInfo, row.gossip = i, ""
+			row.peerInfo, row.gossip, row.linkNotice = i, "", ""
 		}
 	case i.Inc == row.Inc:
 		i.Cluster = cmp.Or(i.Cluster, row.Cluster)

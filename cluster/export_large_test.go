@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
@@ -116,7 +117,7 @@ func (c *Crowd) DialRaft(name string) (net.Conn, error) {
 // LateProbe says what follows a late probe of gossip, after another was answered if isAcked.
 func (c *Crowd) LateProbe(isAcked bool) (indirect int, byTCP bool) {
 	if isAcked {
-		c.gossip.NotifyPingComplete(nil, 0, nil)
+		c.gossip.NotifyPingComplete(&memberlist.Node{}, 0, nil)
 	}
 	return c.gossip.config.IndirectChecks, !c.gossip.skipsTCPProbe("n2")
 }

@@ -200,12 +200,15 @@ func TestLateVoterDiesAfterALoserHasDiscardedItsLog(t *testing.T) {
 // The loser has given up its vote, so the two others cannot elect a leader.
 func TestAdmittedLoserNamesTheDeadWinner(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		f, loser, reverted, away := revertedFleet(t, putLater, neverOld)
-		f.goOnWithout(reverted, away, 3)
+		f, loser, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+			putMany(t, good.Cluster, "lost", 60) // its snapshot has them, so it must start anew
+			<-time.After(time.Second)
+		}, neverOld, shortLog)
+		f.goOnWithout(reverted, away, 1)
 		winner := f.leader()
 
 		f.start(loser)
-		<-loser.Done()
+		_ = f.ends(loser) // restarts checks the reason
 		f.kill(winner)
 		f.restarts(loser)
 		f.until("the loser names the winner", func() bool { return slices.Equal(loser.AwaitedVoters(within(t)), []string{winner.name}) })
@@ -214,7 +217,7 @@ func TestAdmittedLoserNamesTheDeadWinner(t *testing.T) {
 		}
 
 		f.start(winner)
-		f.converge("new0", "later")
+		f.converge("new0", "lost0")
 		if awaited := loser.AwaitedVoters(within(t)); awaited != nil {
 			t.Errorf("the loser still waits for %v", awaited)
 		}

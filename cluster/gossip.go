@@ -31,6 +31,8 @@ type gossip struct {
 	timing Timing
 	join   []string
 	raft   raftView
+	// brokenLinks returns those of the peer port.
+	brokenLinks func() []peer.BrokenLink
 	// closed says that the peer ports in Raft's configuration take gossip's streams as well.
 	closed bool
 	config *memberlist.Config
@@ -342,7 +344,7 @@ func (g *gossip) fitToSize() {
 // AckPayload implements [memberlist.PingDelegate]. memberlist calls it only for probes that arrive by UDP.
 func (g *gossip) AckPayload() []byte {
 	g.probedAt.Store(new(time.Now()))
-	return nil
+	return encodeLinkNotice(g.brokenLinks())
 }
 
 // heardUDPWithin reports whether a probe, or the response to one, has lately arrived by UDP.
@@ -352,8 +354,9 @@ func (g *gossip) heardUDPWithin(d time.Duration) bool {
 }
 
 // NotifyPingComplete implements [memberlist.PingDelegate].
-func (g *gossip) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) {
+func (g *gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
 	g.ackedAt.Store(new(time.Now()))
+	g.dir.noteLinks(n.Name, payload)
 
 	// Each node that is asked to repeat a late probe adds four packets. Only the calling goroutine reads the setting.
 	g.config.IndirectChecks = smallIndirectProbes

@@ -21,7 +21,8 @@ type presence struct {
 
 func newPresence(d *door) *presence {
 	return &presence{process: d.process, port: d.port, door: d, gossip: &gossip{
-		log: d.log, dir: d.dir, timing: d.cfg.Timing, raft: d.raft, closed: d.HasKey(), announcing: make(chan struct{}, 1),
+		brokenLinks: d.port.BrokenLinks,
+		log:         d.log, dir: d.dir, timing: d.cfg.Timing, raft: d.raft, closed: d.HasKey(), announcing: make(chan struct{}, 1),
 	}}
 }
 

@@ -107,6 +107,27 @@ func TestFollowersCutApart(t *testing.T) {
 	}
 }
 
+// TestLargePacketsOfOneNodeAreLost drops only its outgoing ones. It alone can find that out, and its report is a large packet.
+func TestLargePacketsOfOneNodeAreLost(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f, w := cutFleet(t, 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 8})
+	sender := f.leader()
+	others := f.others(sender)
+
+	for _, n := range others {
+		w.drop(sender, n, "-m", "length", "--length", "1300:65535")
+	}
+	eventually(t, settleDeadline+namedWithin, "the link in every status", func() error {
+		_ = writeAllShards(sender, bytes.Repeat([]byte("v"), 4000)) // a link is probed only while traffic fails on it
+		return statusHolds(f.nodes, says("large_packets_lost", sender.name+" cannot reach"))
+	})
+
+	w.join(others...)
+	statusClears(t, f.nodes)
+}
+
 func TestInstancePortsBlocked(t *testing.T) {
 	t.Parallel()
 	full(t)

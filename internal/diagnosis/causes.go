@@ -86,9 +86,13 @@ func (d *diagnosis) linkCauses() {
 
 func identityOf(p *client.StatusProblem) identity { return identity{p.Code, p.Name} }
 
-// redirectingHint returns the hint for a finding that would send users to a group's logs although its cause lies
+// redirectingHint returns the hint for a finding that would send users to a group's logs or to a voter although its cause lies
 // elsewhere; "" for other findings.
 func (d *diagnosis) redirectingHint(id identity, causes map[identity]identity) string {
+	if cause := causes[id]; id.code == "quorum_at_risk" && cause.code == string(LargePacketsLost) {
+		return d.linksTo(cause.name, LargePacketsLost).hint()
+	}
+
 	isAboutRequests := slices.Contains(requestFaults, id.code)
 	if !isAboutRequests && !slices.Contains([]string{"crash_loop", "too_few_healthy", "group_degraded"}, id.code) {
 		return ""
@@ -111,7 +115,7 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "stale_state":
 		return d.firstFound("", "no_leader")
 	case "quorum_at_risk":
-		return d.faultOf(d.failedVoters(), nodeFaults)
+		return cmp.Or(d.faultOf(d.failedVoters(), nodeFaults), d.lostPacketsFrom(d.failedVoters()))
 	case "node_down", "node_unreachable":
 		return d.firstFound(id.name, string(PeerPortBlocked), string(LargePacketsLost))
 	case string(fsm.ConditionLogNotApplied):

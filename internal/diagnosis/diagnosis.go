@@ -47,6 +47,8 @@ type Evidence struct {
 	NewestLog     string
 	// AwaitedVoters are the voters that do not respond, if this node has neither a log nor a leader.
 	AwaitedVoters []string
+	// GossipedLinks has, by node, broken links from it that gossip has brought. They stand in for a report that cannot arrive.
+	GossipedLinks map[string][]BrokenLink
 	// KeyspaceBytes has the size of one copy of each keyspace, without the keys that it may evict.
 	KeyspaceBytes map[string]int64
 	// KeyMemory has what the keyspaces take on each node, by its name.

@@ -33,10 +33,30 @@ type brokenLinks struct {
 	from       []string
 }
 
-// linksTo returns the links to a node that recent reports have with a fault.
+// linksFrom returns the broken links from a node. A recent report is newer than gossip, and complete.
+func (d *diagnosis) linksFrom(node string) []BrokenLink {
+	if r := d.Reports[node]; r.IsRecent(d.Now) {
+		return r.Links
+	}
+	return d.GossipedLinks[node]
+}
+
+// lostPacketsFrom returns the finding of a link on which the large packets of one of some nodes are lost, or zero.
+func (d *diagnosis) lostPacketsFrom(nodes []string) identity {
+	for _, from := range nodes {
+		for _, l := range d.linksFrom(from) {
+			if l.Fault == LargePacketsLost {
+				return d.firstFound(l.To, string(LargePacketsLost))
+			}
+		}
+	}
+	return identity{}
+}
+
+// linksTo returns the links to a node that have a fault.
 func (d *diagnosis) linksTo(node string, fault LinkFault) (sum brokenLinks) {
 	for _, from := range d.nodesWithBrokenLinks {
-		links := d.Reports[from].Links
+		links := d.linksFrom(from)
 		k := slices.IndexFunc(links, func(l BrokenLink) bool { return l.To == node && l.Fault == fault })
 		if k < 0 {
 			continue

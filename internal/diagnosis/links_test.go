@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
@@ -53,6 +54,25 @@ func TestBrokenLinksAreNamed(t *testing.T) {
 			t.Errorf("%s counts as resolved although its reporter is silent", code)
 		}
 	}
+}
+
+func TestGossipStandsInForAReportThatCannotArrive(t *testing.T) {
+	c := newCluster(t)
+	c.in.GossipedLinks = map[string][]diagnosis.BrokenLink{"n3": {{To: "n1", Addr: "10.0.0.1:7701", Fault: diagnosis.LargePacketsLost}}}
+	c.expect()
+
+	delete(c.in.Reports, "n3")
+	contains(t, c.expect("large_packets_lost n1")[0].Message, "n3 cannot reach n1 on port 7701 with large packets")
+
+	c.in.Cluster.Members[2].Problem = "lacks recent entries of the Raft log"
+	c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
+	c.expectHint("quorum_at_risk", "lower the MTU of the interfaces of n3 and n1")
+	if cause := c.findingWith("quorum_at_risk").Cause; cause.Code != "large_packets_lost" {
+		t.Errorf("the cause is %+v", cause)
+	}
+
+	c.setConditions("n3", fsm.ConditionDiskFull)
+	c.expectHint("quorum_at_risk", "repair the voters")
 }
 
 func TestCutOffNodeIsNotToBeRestarted(t *testing.T) {

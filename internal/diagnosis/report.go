@@ -163,7 +163,7 @@ func (d *diagnosis) collectReports() {
 		if isRecent && name != d.Node {
 			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))
 		}
-		if isRecent && len(r.Links) > 0 {
+		if len(d.linksFrom(name)) > 0 {
 			d.nodesWithBrokenLinks = append(d.nodesWithBrokenLinks, name)
 		}
 		if !isRecent && row.State != fsm.NodeStateDown && d.getsRequests(row) && !d.isBeingRemoved(name) {

@@ -198,6 +198,16 @@ func (n *Node) brokenLinks() (list []diagnosis.BrokenLink) {
 	return append(list, n.diagnostics.ports.Blocked()...)
 }
 
+func (n *Node) gossipedLinks() map[string][]diagnosis.BrokenLink {
+	byNode := map[string][]diagnosis.BrokenLink{}
+	for from, links := range n.cluster.GossipedLinks() {
+		for _, l := range links {
+			byNode[from] = append(byNode[from], diagnosis.BrokenLink{To: l.Node, Addr: l.Addr, Fault: diagnosis.LargePacketsLost})
+		}
+	}
+	return byNode
+}
+
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.
 func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 	logless, newestLog := n.cluster.LoglessVoters(ctx)
@@ -216,6 +226,7 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		LoglessVoters:    logless,
 		NewestLog:        newestLog,
 		AwaitedVoters:    n.cluster.AwaitedVoters(ctx),
+		GossipedLinks:    n.gossipedLinks(),
 	}
 }
 
