@@ -6,9 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
-
-	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // setAsideSuffix follows the name of a directory that was set aside.
@@ -28,22 +27,39 @@ func (Directory) IsDamage(err error) bool {
 
 // SetAside renames the directory, whose log must be closed, and returns its new path. All files go in one step:
 // what is left of a log without some of them might open.
+// It discards a staged log first, which [Directory.Resume] would otherwise take for the successor.
 func (d Directory) SetAside() (string, error) {
+	if err := d.DiscardStaged(); err != nil {
+		return "", err
+	}
+	return d.moveAside()
+}
+
+func (d Directory) moveAside() (string, error) {
 	info, err := os.Lstat(d.Path())
 	if err != nil {
 		return "", err
 	}
 	if !info.IsDir() { // a new directory would be on another disk than the link's target
-		return "", fmt.Errorf("%s is a symbolic link", d)
+		return "", immovableError{fmt.Errorf("%s is a symbolic link", d)}
 	}
 
-	// os.Rename refuses to replace a directory.
+	// A rename refuses to replace a directory.
 	to := d.Path() + setAsideSuffix + time.Now().UTC().Format("20060102T150405Z")
-	if err := os.Rename(d.Path(), to); err != nil {
+	err = rename(d.Path(), to)
+	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) { // a mount point, or a lower layer of an overlay
+		err = immovableError{err}
+	}
+	if err != nil {
 		return "", err
 	}
-	return to, durable.SyncDir(filepath.Dir(to))
+	return to, nil
 }
+
+// immovableError says why a directory can never be renamed. It matches [errors.ErrUnsupported].
+type immovableError struct{ error }
+
+func (e immovableError) Unwrap() []error { return []error{e.error, errors.ErrUnsupported} }
 
 // SetAsideCopies returns the paths to which the directory was set aside, as far as they still exist.
 func (d Directory) SetAsideCopies() (paths []string) {

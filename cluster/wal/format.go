@@ -27,6 +27,11 @@ import (
 //
 // Each byte of a record is changed by a mask, so that zeros in it are no zeros
 // on the disk: those are what reads where nothing was written (see unwritten).
+//
+// A plain record has no term. That field holds the XXH3 hash of its payload, or
+// 0 if release 0.8.0 or an earlier one wrote it. It is read only to confirm the
+// correction of a flipped bit: by the CRC alone, random damage in 1 MiB would
+// pass for one flipped bit once in 512 times.
 const (
 	segmentMagic  = "plwal\x00\x00\x01" // the last byte is the version
 	segmentHeader = 32

@@ -21,6 +21,17 @@ func parseName(name string) (number uint64, ok bool) {
 	return number, is && err == nil && segmentName(number) == name
 }
 
+// listSegments returns the names of the segments, oldest first.
+func listSegments(files Files) ([]string, error) {
+	names, err := files.List()
+	if err != nil {
+		return nil, fmt.Errorf("listing the log: %w", err)
+	}
+	names = slices.DeleteFunc(names, func(n string) bool { _, ok := parseName(n); return !ok })
+	slices.Sort(names)
+	return names, nil
+}
+
 // Open reads the log in a directory. It drops the end of an append that a
 // crash has cut off, and gives a [*DamagedError] for anything else that is not
 // as it was written. segmentSize is [SegmentSize] but in tests.
@@ -37,12 +48,10 @@ type visitor func(index uint64, payload []byte) error
 
 // open reads each segment once. visit may be nil.
 func (l *Log) open(visit visitor) error {
-	names, err := l.files.List()
+	names, err := listSegments(l.files)
 	if err != nil {
-		return fmt.Errorf("listing the log: %w", err)
+		return err
 	}
-	names = slices.DeleteFunc(names, func(n string) bool { _, ok := parseName(n); return !ok })
-	slices.Sort(names)
 	var before []uint64 // what each segment says of the one before it
 	start := 0
 	for i, name := range names {
@@ -104,11 +113,11 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 		if s.written, err = s.findEnd(); err != nil {
 			return 0, err
 		}
-		begun, err := s.begunInVain(bad == nil)
+		written, err := s.read(s.written)
 		if err != nil {
 			return 0, err
 		}
-		if begun {
+		if s.begunInVain(written, bad == nil) {
 			l.segments, l.stale = l.segments[:len(l.segments)-1], name
 			return 0, f.Close()
 		}
@@ -120,19 +129,15 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 }
 
 // begunInVain reports whether a crash came before the first append to a segment
-// was done. What its header says does not count then.
-func (s *segment) begunInVain(headed bool) (bool, error) {
-	b, err := s.read(s.written)
-	if err != nil {
-		return false, err
-	}
+// was done, given its written bytes. What its header says does not count then.
+func (s *segment) begunInVain(b []byte, headed bool) bool {
 	if !headed {
 		head := b[:min(len(b), segmentHeader)]
-		return (len(head) < segmentHeader || unwritten(head, 0)) && !s.laterBatch(b, 0), nil
+		return (len(head) < segmentHeader || unwritten(head, 0)) && !s.laterBatch(b, 0)
 	}
 	rest := b[segmentHeader:]
 	r, ok := parseRecord(rest, position{s.number, segmentHeader})
-	return allZero(rest) || s.torn(rest, r, ok), nil
+	return allZero(rest) || s.torn(rest, r, ok)
 }
 
 // findEnd returns the offset at which the zeros at the end of a segment begin, plus

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/shirou/gopsutil/v4/disk"
+	"github.com/zeebo/xxh3"
 )
 
 // typeRecord is the type of a plain record. The log checks its content when it is read, as it does for
@@ -65,7 +66,7 @@ func (r *Records) Append(records [][]byte) error {
 	_, last := r.Bounds()
 	logs := make([]*raft.Log, len(records))
 	for i, data := range records {
-		logs[i] = &raft.Log{Index: last + 1 + uint64(i), Type: typeRecord, Data: data}
+		logs[i] = &raft.Log{Index: last + 1 + uint64(i), Term: xxh3.Hash(data), Type: typeRecord, Data: data}
 	}
 	return r.log.StoreLogs(logs)
 }
