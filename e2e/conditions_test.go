@@ -89,14 +89,14 @@ func TestStalledFollower(t *testing.T) {
 	f.awaitConditions(faulty)
 }
 
-// damageStore flips a bit in the middle of what a stopped node's store has written.
+// damageStore garbles some bytes in the middle of what a stopped node's store has written.
 func damageStore(t testing.TB, n *node) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(n.dir, "store", "*.seg"))
 	must(t, err)
 	alter(t, slices.Min(segments), func(b []byte) []byte {
 		middle := len(bytes.TrimRight(b, "\x00")) / 2
-		for k := range 8 { // up to 7 bytes in a row are padding, which has no checksum
+		for k := range 16 { // up to 7 bytes in a row are padding, and a single bit would be corrected
 			b[middle+k] ^= 0x10
 		}
 		return b

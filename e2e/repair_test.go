@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/release"
+	"github.com/pacelinehq/paceline/internal/testing/storesearch"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -75,6 +76,29 @@ func preventRepair(t testing.TB, n *node) {
 	store := filepath.Join(n.dir, "store")
 	must(t, os.Rename(store, store+".linked"))
 	must(t, os.Symlink(store+".linked", store))
+}
+
+// TestThreeBadBits flips one bit in a different value on each of three nodes, while all of them are dead.
+func TestThreeBadBits(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f := newValueFleet(t, newValueLedger(t, 2))
+	f.startAll()
+	f.whole()
+	f.reachesNewestLevel()
+	f.fill()
+
+	f.killAll()
+	for key, n := range f.nodes {
+		storesearch.Damage(t, filepath.Join(n.dir, "store"), largeValue(key, 0)[:64], storesearch.FlipBit)
+	}
+	f.startAll()
+	f.whole()
+	f.awaitShards(dataShards)
+	f.audit()
+	for _, n := range f.nodes {
+		f.awaitFinding("store_set_aside", n.name, "check the disk")
+	}
 }
 
 // TestTwoDamagedStoresRepairThemselves damages two stores of three. They must wait for the good one, and then copy it.

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -18,42 +19,143 @@ const (
 	repeatAdviceEvery = 5 * time.Minute
 )
 
-// Directory holds the files of a [Log].
+// Directory holds the files of a [Log]. A repair never changes them: it stages a new log beside them, and installs that.
 type Directory interface {
 	Path() string
 	// IsDamage reports whether an error of the log says that its files are corrupt.
 	IsDamage(err error) bool
 	// SetAside moves the files away without deleting them, and returns where they are. The next log is empty.
 	SetAside() (path string, err error)
+
+	// Correct stages the log without its flipped bits, and counts them. It returns 0 if the log has other damage.
+	Correct(ctx context.Context) (bits int, err error)
+	// Install sets the files aside, and puts the staged log in their place. Its error is [errors.ErrUnsupported] if
+	// the directory cannot be renamed; the staged log is then in the path with the suffix ".salvaged".
+	Install() (setAside string, err error)
+	// Resume finishes an Install that has stopped halfway. It must precede each opening of the log.
+	Resume() error
+	// DiscardStaged deletes a log that was not installed.
+	DiscardStaged() error
 }
 
-// repairer replaces a damaged store by an empty one, which the leaders of its shards then fill. See ADR 50.
+// repairer replaces the files of a damaged store. See "Damage and full disks" in DESIGN.md.
 type repairer struct {
 	*Store
+	damaged damagedFiles
 	// advice is what was logged last, and advisedAt when.
 	advice    string
 	advisedAt time.Time
 }
 
-// replace sets the files aside if the cluster confirms that others have all their data, and reports whether it did.
-func (r *repairer) replace(ctx context.Context, damage error) bool {
-	dir := r.cfg.Directory
-	if advice := r.retire(ctx); advice != "" {
-		if ctx.Err() == nil {
-			r.advise(damage, advice)
-		}
+// damagedFiles is what the repairer has found out about the present files.
+type damagedFiles struct {
+	// hasOtherDamage is set once they are known to have more than flipped bits.
+	hasOtherDamage bool
+	// isStaged is set if a good log is beside them, which only the operator can move into their place.
+	isStaged bool
+}
+
+// repair takes the first step that applies to a store that does not open, and reports whether it has new files.
+func (r *repairer) repair(ctx context.Context, damage error) bool {
+	advice := r.retire(ctx)
+	if advice == "" {
+		return r.setAside(damage)
+	}
+	if ctx.Err() != nil {
 		return false
 	}
 
+	if isTried, isInstalled := r.correct(ctx, damage); isTried {
+		return isInstalled
+	}
+	if r.damaged.isStaged {
+		advice = r.moveAdvice()
+	}
+	r.advise(damage, advice)
+	return false
+}
+
+// setAside replaces a retired store by an empty one, which the leaders of its shards then fill.
+func (r *repairer) setAside(damage error) bool {
+	dir := r.cfg.Directory
 	path, err := dir.SetAside()
 	if err != nil {
 		r.advise(damage, fmt.Sprintf("other nodes have all its data, but it cannot be set aside: %v; stop the node, move all files out of %s, and start it", err, dir.Path()))
 		return false
 	}
 
-	r.advice = ""
+	r.forgetDamage()
 	r.cfg.Logger.Warn("the store is damaged, and other nodes have all its data; copying it from them", "error", damage, "damagedFiles", path)
 	return true
+}
+
+// correct repairs a log whose only damage is flipped bits. Once it has tried to install one, the log must be opened next.
+func (r *repairer) correct(ctx context.Context, damage error) (isTried, isInstalled bool) {
+	if r.damaged.hasOtherDamage || r.damaged.isStaged {
+		return false, false
+	}
+
+	bits, err := r.cfg.Directory.Correct(ctx)
+	if err != nil {
+		if ctx.Err() == nil {
+			r.cfg.Logger.Warn("cannot correct the store's files", "error", err)
+		}
+		return false, false
+	}
+	if bits == 0 {
+		r.damaged.hasOtherDamage = true
+		return false, false
+	}
+
+	path, isInstalled := r.install(damage)
+	if isInstalled {
+		r.cfg.Logger.Warn("corrected flipped bits in the store's files", "error", damage, "bits", bits, "damagedFiles", path)
+	}
+	return true, isInstalled
+}
+
+// install puts the staged log in the place of the damaged one, and returns where that is now.
+func (r *repairer) install(damage error) (path string, isInstalled bool) {
+	path, err := r.cfg.Directory.Install()
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		r.damaged.isStaged = true
+		r.advise(damage, r.moveAdvice())
+	case err != nil:
+		r.advise(damage, fmt.Sprintf("its salvaged files cannot be put in place: %v; check the disk of node %s, and keep its store directory", err, r.cfg.Node))
+	default:
+		r.forgetDamage()
+	}
+	return path, err == nil
+}
+
+func (r *repairer) moveAdvice() string {
+	return fmt.Sprintf("the salvaged files are in %[1]s.salvaged; stop the node, move the files of %[1]s to another directory, move the salvaged ones into %[1]s, and start it",
+		r.cfg.Directory.Path())
+}
+
+// openLog opens the log, after it has finished a repair that a crash or an error has interrupted.
+func (r *repairer) openLog() (Log, error) {
+	if dir := r.cfg.Directory; dir != nil {
+		if err := dir.Resume(); err != nil {
+			return nil, err
+		}
+	}
+	return r.cfg.Open()
+}
+
+// noteOpened ends a repair, because the log has been read to its end.
+func (r *repairer) noteOpened() {
+	r.forgetDamage()
+	if dir := r.cfg.Directory; dir != nil {
+		if err := dir.DiscardStaged(); err != nil {
+			r.cfg.Logger.Warn("cannot delete the files of an unfinished salvage", "error", err)
+		}
+	}
+}
+
+func (r *repairer) forgetDamage() {
+	r.damaged, r.advice = damagedFiles{}, ""
 }
 
 func (r *repairer) advise(damage error, advice string) {

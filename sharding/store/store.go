@@ -283,9 +283,9 @@ func errClosed() error {
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was
 // opened again: nobody knows what the disk has.
 func (s *Store) Run(ctx context.Context) {
-	repair := repairer{Store: s}
+	repairer := &repairer{Store: s}
 	for ctx.Err() == nil {
-		err := s.serve(ctx)
+		err := s.serve(ctx, repairer)
 		if err == nil || ctx.Err() != nil {
 			async.Sleep(ctx, reopenPause)
 			continue
@@ -295,7 +295,7 @@ func (s *Store) Run(ctx context.Context) {
 		isRepairable := s.cfg.Directory != nil && (s.cfg.Directory.IsDamage(err) || errors.Is(err, ErrLostRecords))
 		if !isRepairable {
 			s.cfg.Logger.Warn("reopening the store", "error", err)
-		} else if repair.replace(ctx, err) {
+		} else if repairer.repair(ctx, err) {
 			s.failure.Store(nil)
 			continue
 		}
@@ -303,9 +303,9 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
-func (s *Store) serve(ctx context.Context) (err error) {
+func (s *Store) serve(ctx context.Context, repairer *repairer) (err error) {
 	s.replayed.Store(0)
-	disk, err := s.cfg.Open()
+	disk, err := repairer.openLog()
 	if err != nil {
 		return err
 	}
@@ -315,6 +315,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 		return err
 	}
 	defer e.values.Close()
+	repairer.noteOpened()
 	if err := e.attach(ctx, s.cfg.Incarnation); err != nil {
 		return err
 	}

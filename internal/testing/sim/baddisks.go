@@ -146,12 +146,20 @@ func (b *badDisks) checkFaults(isHealed bool) {
 	}
 }
 
-// storeDirectory implements [store.Directory].
+// storeDirectory implements [store.Directory]. It has no files, so a damaged store can only be set aside.
 type storeDirectory struct{ m *machine }
 
 func (storeDirectory) Path() string { return "/sim/store" }
 
 func (storeDirectory) IsDamage(err error) bool { return errors.Is(err, errFlipped) }
+
+func (storeDirectory) Correct(context.Context) (int, error) { return 0, nil }
+
+func (storeDirectory) Install() (string, error) { return "", errors.ErrUnsupported }
+
+func (storeDirectory) Resume() error { return nil }
+
+func (storeDirectory) DiscardStaged() error { return nil }
 
 func (s storeDirectory) SetAside() (string, error) {
 	if s.m != s.m.w.badDisks.victim() {

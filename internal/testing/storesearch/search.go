@@ -1,4 +1,4 @@
-// Package storesearch finds texts in the files of a store, as somebody would who has its disk.
+// Package storesearch finds texts in the files of a store, as somebody would who has its disk, and damages them.
 package storesearch
 
 import (
@@ -44,6 +44,59 @@ func Find(t testing.TB, dir string, texts ...string) (found []string) {
 		}
 	}
 	return found
+}
+
+// Damage passes each place at which the files of a store have a text in a record to change, as the bytes of its file and an
+// offset. The store must be closed.
+func Damage(t testing.TB, dir, text string, change func(file []byte, at int)) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(dir, "*.seg"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	isFound := false
+	for _, path := range paths {
+		file, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		places := placesOf(file, masked(text))
+		if len(places) == 0 {
+			continue
+		}
+		for _, at := range places {
+			change(file, at)
+		}
+		if err := os.WriteFile(path, file, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		isFound = true
+	}
+	if !isFound {
+		t.Fatalf("no file in %s has %q", dir, text)
+	}
+}
+
+// FlipBit is a change for [Damage].
+func FlipBit(file []byte, at int) { file[at] ^= 1 }
+
+// ZeroSector is a change for [Damage]. It clears the 512 bytes around the offset.
+func ZeroSector(file []byte, at int) {
+	const sector = 512
+	clear(file[at/sector*sector:][:sector])
+}
+
+func placesOf(file, text []byte) (places []int) {
+	for from := 0; ; {
+		at := bytes.Index(file[from:], text)
+		if at < 0 {
+			return places
+		}
+		places = append(places, from+at)
+		from += at + len(text)
+	}
 }
 
 func masked(text string) []byte {

@@ -200,7 +200,7 @@ func (w *World) Boot(name string, d *Disk) *Node {
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
 	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
 		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit, SetAside: d.setAside, SaveCopy: d.SaveCopy,
-		LostLogs: func() map[string]uint64 { return d.LostLogs },
+		LostLogs: func() map[string]uint64 { return d.LostLogs }, Directory: d.Directory,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.alive = ctx
@@ -345,6 +345,8 @@ type Disk struct {
 	IsCached bool
 	// OpenLog, if set, opens another log in the place of this one.
 	OpenLog func() (store.Log, error)
+	// Directory, if set, holds the files of that log.
+	Directory store.Directory
 
 	mu      sync.Mutex
 	first   uint64
