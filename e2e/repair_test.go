@@ -6,9 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -42,6 +40,37 @@ func (f *fleet) expectCanaries(keyspace string) {
 			return err
 		})
 	}
+}
+
+// markedValue has a text for [zeroMarked], with some sectors on both sides.
+func markedValue(key string) []byte {
+	filling := strings.Repeat("x", 2000)
+	return []byte(filling + "<" + key + ">" + filling)
+}
+
+func (f *fleet) putMarked(keyspace, key string) {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, "a write to "+keyspace, func() error {
+		_, err := f.any().PutKey(f.t.Context(), keyspace, key, markedValue(key), 0)
+		return err
+	})
+}
+
+func (f *fleet) expectMarked(keyspace, key string) {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, "key "+key, func() error {
+		value, _, err := f.any().GetKey(f.t.Context(), keyspace, key)
+		if err == nil && !bytes.Equal(value, markedValue(key)) {
+			err = fmt.Errorf("it is %q", value)
+		}
+		return err
+	})
+}
+
+// zeroMarked destroys the record in which a stopped node has such a value.
+func zeroMarked(t testing.TB, n *node, key string) {
+	t.Helper()
+	storesearch.Damage(t, filepath.Join(n.dir, "store"), "<"+key+">", storesearch.ZeroSector)
 }
 
 // awaitFinding returns the problem or warning of the status that has a code and a name, once its hint has a text.
@@ -101,22 +130,23 @@ func TestThreeBadBits(t *testing.T) {
 	}
 }
 
-// TestTwoDamagedStoresRepairThemselves damages two stores of three. They must wait for the good one, and then copy it.
+// TestTwoDamagedStoresRepairThemselves destroys the same write in two stores of three. They must wait for the good one, and then copy it.
 func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
 	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16, MinInSync: 3})
+	f.putMarked("orders", "marked")
 	f.putCanaries("orders")
 
 	good, damaged := f.nodes[0], f.nodes[1:]
 	f.killAll()
 	for _, n := range damaged {
-		damageStore(t, n)
+		zeroMarked(t, n, "marked")
 		n.start()
 	}
 	for _, n := range damaged {
-		n.says("whose stores do not respond")
+		n.says("start or upgrade node " + good.name + " first")
 		if dirs := setAsideStores(t, n); len(dirs) > 0 {
 			t.Fatalf("%s has trusted a damaged store: %v", n.name, dirs)
 		}
@@ -135,43 +165,7 @@ func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
 
 	good.kill()
 	f.expectCanaries("orders")
-}
-
-// TestDamagedLastCopy runs the commands that the status advises for a store that may hold last copies.
-func TestDamagedLastCopy(t *testing.T) {
-	t.Parallel()
-	full(t)
-	f := running(t, 3)
-	keyspaces := []fsm.Keyspace{{Name: "orders", Shards: 16}, {Name: "single", Shards: 16, Replicas: 1}, {Name: "carts", Shards: 16, Replication: fsm.Multi}}
-	for _, k := range keyspaces {
-		f.keyspace(k)
-		f.putCanaries(k.Name)
-	}
-
-	damaged := f.nodes[2]
-	damaged.term()
-	damageStore(t, damaged)
-	damaged.start()
-	damaged.says("it may hold the last copy of shards of keyspace single")
-	hint := f.awaitFinding("store_damaged", damaged.name, "recent writes to keyspace carts").Hint
-	if dirs := setAsideStores(t, damaged); len(dirs) > 0 {
-		t.Fatalf("a last copy was set aside: %v", dirs)
-	}
-
-	commands := regexp.MustCompile("`([^`]*)`").FindAllStringSubmatch(hint, -1)
-	if len(commands) != 2 {
-		t.Fatalf("the hint has %d commands", len(commands))
-	}
-	must(t, exec.Command("sh", "-c", commands[0][1]).Run())
-	f.awaitFinding("shards_unavailable", "single", commands[1][1])
-	t.Log(f.cli(strings.Fields(commands[1][1])[1:]...))
-
-	for _, k := range keyspaces {
-		f.settled(k.Name, 3)
-	}
-	f.expectCanaries("orders")
-	f.expectCanaries("carts")
-	f.putCanaries("single")
+	f.expectMarked("orders", "marked")
 }
 
 // TestFullStoreRecoversAfterDeletions writes until the stores have no disk space, and deletes the keys.

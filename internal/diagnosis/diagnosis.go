@@ -187,7 +187,7 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 
 // isDestructive reports whether a hint advises a command that gives up on other nodes.
 func isDestructive(hint string) bool {
-	return slices.ContainsFunc([]string{"paceline recover", "keyspace recover", "node remove", "volume abandon", "volume adopt", "pool discard"}, func(command string) bool {
+	return slices.ContainsFunc([]string{"paceline recover", "keyspace recover", "keyspace salvage", "node remove", "volume abandon", "volume adopt", "pool discard"}, func(command string) bool {
 		return strings.Contains(hint, command)
 	})
 }

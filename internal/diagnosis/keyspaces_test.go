@@ -81,17 +81,19 @@ func TestLastCopyDamaged(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspace(fsm.Keyspace{Replicas: 1}, "n3")
 	c.setConditions("n3", fsm.ConditionStoreDamaged)
-	contains(t, c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint, "paceline keyspace recover carts --accept-loss")
+	hint := c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint
+	contains(t, hint, "it may hold the only copy of data of keyspace carts, so keep its store directory")
 }
 
-func TestDamagedLastCopySaysToRetry(t *testing.T) {
+func TestDamagedStoreGivesItsOwnAdvice(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspace(fsm.Keyspace{Replicas: 1}, "n3")
 	c.setConditions("n3", fsm.ConditionStoreDamaged)
 
-	hint := c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint
-	contains(t, hint, "wait half a minute, and retry")
-	contains(t, hint, "#restore-lost-keys")
+	r := c.in.Reports["n3"]
+	r.StoreAdvice = "it is salvaging its data"
+	c.in.Reports["n3"] = r
+	contains(t, c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint, r.StoreAdvice)
 }
 
 func TestFewerNodesThanReplicas(t *testing.T) {

@@ -64,6 +64,8 @@ type Report struct {
 	Erasure durablekeys.ErasureBacklog `json:"erasure,omitzero"`
 	// BadValues describes the values that the node's disk has not returned.
 	BadValues BadValues `json:"badValues,omitzero"`
+	// StoreAdvice says what the node's damaged store is doing, or what it needs of the operator.
+	StoreAdvice string `json:"storeAdvice,omitempty"`
 	// Instability is what the node has counted of faults that come and go.
 	Instability Instability `json:"instability,omitzero"`
 	// Losses are the changes that the node has given up, until an admin acknowledges them.

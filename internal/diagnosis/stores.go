@@ -1,7 +1,6 @@
 package diagnosis
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -11,6 +10,10 @@ import (
 
 // damageAdvice says what to do about a node's damaged store; "" if it can repair itself.
 func (d *diagnosis) damageAdvice(n *node) string {
+	if r := d.Reports[n.name]; r.IsRecent(d.Now) && r.StoreAdvice != "" {
+		return r.StoreAdvice
+	}
+
 	last := d.State.LastCopiesOn(n.name, func(store *fsm.Store) bool {
 		other, known := d.nodeNamed[store.Node]
 		return known && newReplicaHost(other, &fsm.Keyspace{}).canServe
@@ -19,12 +22,12 @@ func (d *diagnosis) damageAdvice(n *node) string {
 		return ""
 	}
 
-	damage, _ := n.condition(fsm.ConditionStoreDamaged)
-	advice := last.Advice(n.name, cmp.Or(damage.Subject, "store"))
-	if len(last.Keyspaces) > 0 {
-		advice += " as in docs/troubleshooting.md#restore-lost-keys. The recovery is refused until the node has noticed the rename: wait half a minute, and retry"
+	data := "some data"
+	if keyspaces := slices.Concat(last.Keyspaces, last.Multi); len(keyspaces) > 0 {
+		data = "data of keyspace " + listNames(keyspaces)
 	}
-	return advice
+	return "it may hold the only copy of " + data + ", so keep its store directory; start the nodes that are down, upgrade node " + n.name +
+		" if it runs 0.8.0 or older, and see docs/troubleshooting.md#a-damaged-store"
 }
 
 // unavailableHint advises a recovery if no node has the stores that had some shard.
@@ -34,7 +37,8 @@ func (d *diagnosis) unavailableHint(k *keyspace) string {
 	if !slices.ContainsFunc(d.State.ReplicasOf(k.Name), isLost) {
 		return k.statusHint()
 	}
-	return "the stores that had them are gone. Stop their nodes to put them back, or go on without their data: paceline keyspace recover " + k.Name + " --accept-loss"
+	return "the stores that had them are gone. If a node has its old files, such as store.damaged-*, stop it and put them back as store. " +
+		"Only otherwise, go on without their data: paceline keyspace recover " + k.Name + " --accept-loss"
 }
 
 // keysFailFor is how long key requests must keep failing to be a problem. A failover takes less.

@@ -96,7 +96,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: messages, Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
 		SlowReplicas: n.slowReplicas(), LongQueues: n.longQueues(), PausedKeys: n.pausedKeys(),
-		Tasks: n.troubledTasks(), Closings: n.troubledClosings(), BadValues: n.badValues(),
+		Tasks: n.troubledTasks(), Closings: n.troubledClosings(), BadValues: n.badValues(), StoreAdvice: n.storeAdvice(),
 	}
 }
 
@@ -128,6 +128,13 @@ func (n *Node) keysFailingFor() fsm.Duration {
 		return 0
 	}
 	return fsm.Duration(n.store.FailingFor())
+}
+
+func (n *Node) storeAdvice() string {
+	if n.store == nil {
+		return ""
+	}
+	return n.store.RepairAdvice()
 }
 
 func (n *Node) slowReplicas() map[string]time.Duration {

@@ -37,6 +37,11 @@ var (
 	// callReadmit gets the number of a store that must be in sync for a moment, even if it is slow. It needs feature level 16 too.
 	callReadmit = rpc.Call[uint64, rpc.None]{Name: "shard-readmit", Timeout: slowFor}
 
+	// callExtents returns what a store, damaged or open, can give to a salvage. Releases up to 0.8.0 refuse it, and callSalvage.
+	callExtents = rpc.Call[uint64, inventory]{Name: "shard-extents", Timeout: bulkAttempt}
+	// callSalvage returns how the repair of a store stands. With true, it accepts the loss that it returns.
+	callSalvage = rpc.Call[bool, repairReport]{Name: "shard-salvage", Timeout: callTimeout}
+
 	// callPrepareSplit announces a split, and returns a node for which it would have to wait, or "".
 	callPrepareSplit = rpc.Call[uint64, rpc.Text]{Name: "shard-prepare-split"}
 	// callHold holds writes for a split, and returns the revision of the store's state as a uvarint.

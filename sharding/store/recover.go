@@ -143,6 +143,9 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		if !needsRecovery(st, row) {
 			continue
 		}
+		if node, exists := damagedHolder(st, row); exists {
+			return recovery{}, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose data may be in the damaged store of node %s", node).WithHint(salvageHint)
+		}
 		best := fsm.ReplicaChange{Shard: n, Version: row.Version, Alone: true}
 		var most held
 		wasEmpty := false
@@ -190,6 +193,19 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 	}
 	recovered, _ := res.Value.(int)
 	return recovery{recovered: recovered, skipped: len(changes) - recovered, empty: empty, lost: lost}, nil
+}
+
+const salvageHint = "keep that node's `store` directory, and run `paceline keyspace salvage`"
+
+// damagedHolder returns a node that is up, and whose damaged store may have every acknowledged write of a shard.
+func damagedHolder(st *fsm.State, row fsm.Replicas) (node string, exists bool) {
+	for _, store := range st.Stores.All() {
+		mayBeInSync := len(row.InSync) == 0 || slices.Contains(row.InSync, store.Number)
+		if mayBeInSync && hasCondition(st, store.Node, fsm.ConditionStoreDamaged) {
+			return store.Node, true
+		}
+	}
+	return "", false
 }
 
 // checkNoneOpens returns an error while a store is opening. That reads all its data, so it can take minutes.
@@ -241,9 +257,11 @@ func checkLeadersRespond(st *fsm.State, keyspace string, found map[uint64][]held
 			continue
 		}
 		if c, has := n.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed); has {
-			return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on node %s, whose store does not open: %s", name, c.Message).
-				WithHint("see `paceline status`; to give up its data, rename the `store` directory on that node. " +
-					"The node takes up to half a minute to notice: wait, and run this again")
+			hint := salvageHint
+			if c.Type == fsm.ConditionStoreClosed {
+				hint = "fix that node's disk first, and see docs/troubleshooting.md#a-damaged-store"
+			}
+			return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on node %s, whose store does not open: %s", name, c.Message).WithHint("%s", hint)
 		}
 	}
 	return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on unreachable nodes that are not yet declared down: %s", strings.Join(nodes, ", ")).

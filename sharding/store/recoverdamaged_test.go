@@ -10,8 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
-// The node's condition outlasts the rename of its store by some seconds.
-func TestRecoverOfDamagedStoreSaysToWait(t *testing.T) {
+func TestRecoverOfDamagedStoreNamesTheSalvage(t *testing.T) {
 	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
 		w.Until("the shards are there", func() bool { return settled(w, "orders", "n3") })
 		w.Nodes()["n3"].Cut.Store(w.State())
@@ -22,7 +21,7 @@ func TestRecoverOfDamagedStoreSaysToWait(t *testing.T) {
 
 		_, err := w.Nodes()["n1"].Store.Recover(t.Context(), "orders", true)
 		refusal, isRefused := errors.AsType[*fsm.Error](err)
-		if !isRefused || !strings.Contains(refusal.Hint, "to notice: wait") {
+		if !isRefused || !strings.Contains(refusal.Hint, "paceline keyspace salvage") {
 			t.Errorf("the error is %#v", err)
 		}
 	})

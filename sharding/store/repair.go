@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,10 @@ type Directory interface {
 
 	// Correct stages the log without its flipped bits, and counts them. It returns 0 if the log has other damage.
 	Correct(ctx context.Context) (bits int, err error)
+	// OpenRemains opens the files for a salvage, which only reads them.
+	OpenRemains() (DamagedLog, error)
+	// Stage returns an empty log, in the place of any that was staged before.
+	Stage() (StagedLog, error)
 	// Install sets the files aside, and puts the staged log in their place. Its error is [errors.ErrUnsupported] if
 	// the directory cannot be renamed; the staged log is then in the path with the suffix ".salvaged".
 	Install() (setAside string, err error)
@@ -38,17 +43,38 @@ type Directory interface {
 	DiscardStaged() error
 }
 
+// DamagedLog has the records of a log that can still be verified. Like [StagedLog] it is an alias, so that a package can
+// implement [Directory] without importing this one.
+type DamagedLog = interface {
+	// Scan passes the records to take, in order, and calls hole for each run of missing ones. at locates a record for ReadPart.
+	Scan(ctx context.Context, take func(index, at uint64, record []byte) error, hole func()) error
+	ReadPart(at uint64, offset int, b []byte) error
+	// IsInPlace reports whether the directory's path still leads to these files.
+	IsInPlace() bool
+	Close() error
+}
+
+// StagedLog is the new log of a salvage.
+type StagedLog = interface {
+	Append(records [][]byte) error
+	Free() (int64, error)
+	Close() error
+}
+
 // repairer replaces the files of a damaged store. See "Damage and full disks" in DESIGN.md.
 type repairer struct {
 	*Store
 	damaged damagedFiles
-	// advice is what was logged last, and advisedAt when.
-	advice    string
-	advisedAt time.Time
+	// lost are the shards that the last salvage has left with an accepted loss, until they have new epochs.
+	lost []shardLoss
+	// advisedAt has the times at which the advices about the present files were logged.
+	advisedAt map[string]time.Time
 }
 
 // damagedFiles is what the repairer has found out about the present files.
 type damagedFiles struct {
+	// failures counts the attempts to open them.
+	failures int
 	// hasOtherDamage is set once they are known to have more than flipped bits.
 	hasOtherDamage bool
 	// isStaged is set if a good log is beside them, which only the operator can move into their place.
@@ -57,76 +83,84 @@ type damagedFiles struct {
 
 // repair takes the first step that applies to a store that does not open, and reports whether it has new files.
 func (r *repairer) repair(ctx context.Context, damage error) bool {
-	advice := r.retire(ctx)
-	if advice == "" {
-		return r.setAside(damage)
+	r.damaged.failures++
+	refusal, result := r.retireOrCorrect(ctx, damage)
+	switch {
+	case result != notYet:
+	case refusal.last.None():
+		r.advise(damage, refusal.advice)
+	case r.damaged.failures > 1: // one failure may be a passing one
+		result = r.salvage(ctx, damage, refusal)
 	}
-	if ctx.Err() != nil {
-		return false
-	}
+	return result == renewed
+}
 
-	if isTried, isInstalled := r.correct(ctx, damage); isTried {
-		return isInstalled
+// retireOrCorrect takes the steps that need no other log. Retiring comes first, because a correction can be mistaken.
+func (r *repairer) retireOrCorrect(ctx context.Context, damage error) (refusal retirement, result outcome) {
+	refusal = r.retire(ctx)
+	switch {
+	case refusal.isDone:
+		return refusal, r.setAside(damage)
+	case ctx.Err() != nil:
+		return refusal, reopen
 	}
-	if r.damaged.isStaged {
-		advice = r.moveAdvice()
-	}
-	r.advise(damage, advice)
-	return false
+	return refusal, r.correct(ctx, damage)
 }
 
 // setAside replaces a retired store by an empty one, which the leaders of its shards then fill.
-func (r *repairer) setAside(damage error) bool {
+func (r *repairer) setAside(damage error) outcome {
 	dir := r.cfg.Directory
 	path, err := dir.SetAside()
 	if err != nil {
 		r.advise(damage, fmt.Sprintf("other nodes have all its data, but it cannot be set aside: %v; stop the node, move all files out of %s, and start it", err, dir.Path()))
-		return false
+		return reopen
 	}
 
 	r.forgetDamage()
 	r.cfg.Logger.Warn("the store is damaged, and other nodes have all its data; copying it from them", "error", damage, "damagedFiles", path)
-	return true
+	return renewed
 }
 
-// correct repairs a log whose only damage is flipped bits. Once it has tried to install one, the log must be opened next.
-func (r *repairer) correct(ctx context.Context, damage error) (isTried, isInstalled bool) {
+// correct repairs a log whose only damage is flipped bits.
+func (r *repairer) correct(ctx context.Context, damage error) outcome {
 	if r.damaged.hasOtherDamage || r.damaged.isStaged {
-		return false, false
+		return notYet
 	}
 
 	bits, err := r.cfg.Directory.Correct(ctx)
-	if err != nil {
-		if ctx.Err() == nil {
-			r.cfg.Logger.Warn("cannot correct the store's files", "error", err)
-		}
-		return false, false
-	}
-	if bits == 0 {
+	switch {
+	case ctx.Err() != nil:
+		return reopen
+	case err != nil:
+		r.cfg.Logger.Warn("cannot correct the store's files", "error", err)
+		return notYet
+	case bits == 0:
 		r.damaged.hasOtherDamage = true
-		return false, false
+		return notYet
 	}
 
-	path, isInstalled := r.install(damage)
-	if isInstalled {
+	path, result := r.install(damage)
+	if result == renewed {
 		r.cfg.Logger.Warn("corrected flipped bits in the store's files", "error", damage, "bits", bits, "damagedFiles", path)
 	}
-	return true, isInstalled
+	return result
 }
 
-// install puts the staged log in the place of the damaged one, and returns where that is now.
-func (r *repairer) install(damage error) (path string, isInstalled bool) {
+// install puts the staged log in the place of the damaged one, and returns where that is now. After an error the directory
+// may be missing, so the next step must be [repairer.openLog].
+func (r *repairer) install(damage error) (path string, result outcome) {
 	path, err := r.cfg.Directory.Install()
 	switch {
+	case err == nil:
+		r.forgetDamage()
+		return path, renewed
 	case errors.Is(err, errors.ErrUnsupported):
 		r.damaged.isStaged = true
 		r.advise(damage, r.moveAdvice())
-	case err != nil:
-		r.advise(damage, fmt.Sprintf("its salvaged files cannot be put in place: %v; check the disk of node %s, and keep its store directory", err, r.cfg.Node))
 	default:
-		r.forgetDamage()
+		r.advise(damage, fmt.Sprintf("its salvaged files cannot be put in place: %v; check the disk of node %s, and keep its store directory", err, r.cfg.Node))
 	}
-	return path, err == nil
+	return "", reopen
 }
 
 func (r *repairer) moveAdvice() string {
@@ -147,28 +181,62 @@ func (r *repairer) openLog() (Log, error) {
 // noteOpened ends a repair, because the log has been read to its end.
 func (r *repairer) noteOpened() {
 	r.forgetDamage()
-	if dir := r.cfg.Directory; dir != nil {
-		if err := dir.DiscardStaged(); err != nil {
-			r.cfg.Logger.Warn("cannot delete the files of an unfinished salvage", "error", err)
-		}
+	if r.cfg.Directory != nil {
+		r.discardStaged()
+	}
+}
+
+func (r *repairer) discardStaged() {
+	if err := r.cfg.Directory.DiscardStaged(); err != nil {
+		r.cfg.Logger.Warn("cannot delete the files of an unfinished salvage", "error", err)
 	}
 }
 
 func (r *repairer) forgetDamage() {
-	r.damaged, r.advice = damagedFiles{}, ""
+	r.damaged = damagedFiles{}
+	clear(r.advisedAt)
+	r.status.reset()
+	r.remains.Store(nil)
 }
 
+// advise tells the operator what the repair is doing, or what it needs.
 func (r *repairer) advise(damage error, advice string) {
-	if advice == r.advice && time.Since(r.advisedAt) < repeatAdviceEvery {
-		return
-	}
+	r.status.setAdvice(advice)
 
-	r.advice, r.advisedAt = advice, time.Now()
-	r.cfg.Logger.Error("the store is damaged, and is not replaced yet", "error", damage, "hint", advice)
+	maps.DeleteFunc(r.advisedAt, func(_ string, at time.Time) bool { return time.Since(at) >= repeatAdviceEvery })
+	if _, isLogged := r.advisedAt[advice]; !isLogged {
+		r.advisedAt[advice] = time.Now()
+		r.cfg.Logger.Error("the store is damaged, and is not replaced yet", "error", damage, "hint", advice)
+	}
 }
 
-// retire takes the store out of all in-sync sets. It returns "" if that is committed, and else advice for the operator.
-func (r *repairer) retire(ctx context.Context) (advice string) {
+// retirement is the result of an attempt to retire the store.
+type retirement struct {
+	isDone bool
+	// advice says why it was refused, and last what only this store may have.
+	advice string
+	last   fsm.LastCopies
+	// state is the one that was judged; nil if the cluster has not responded.
+	state     *fsm.State
+	witnesses []fsm.StoreWitness
+}
+
+func (r retirement) isWitness(store *fsm.Store) bool {
+	return slices.Contains(r.witnesses, fsm.StoreWitness{Number: store.Number, Since: store.Since})
+}
+
+// witnessIn returns a witness that is in sync in a shard, or else another store.
+func (r retirement) witnessIn(row fsm.Replicas, otherwise uint64) uint64 {
+	for _, w := range r.witnesses {
+		if slices.Contains(row.InSync, w.Number) {
+			return w.Number
+		}
+	}
+	return otherwise
+}
+
+// retire takes the store out of all in-sync sets, if witnesses have all its shards.
+func (r *repairer) retire(ctx context.Context) retirement {
 	const waiting = "it repairs itself once the cluster confirms that other nodes have all its data: "
 
 	ctx, cancel := context.WithTimeout(fsm.WithActor(ctx, "store of "+r.cfg.Node), repairTimeout)
@@ -176,7 +244,7 @@ func (r *repairer) retire(ctx context.Context) (advice string) {
 
 	st, err := r.cfg.Cluster.StrongState(ctx)
 	if err != nil {
-		return waiting + err.Error()
+		return retirement{advice: waiting + err.Error()}
 	}
 
 	cmd := fsm.RetireStore{Node: r.cfg.Node, Incarnation: r.cfg.Incarnation, Witnesses: r.witnesses(ctx, st)}
@@ -185,18 +253,20 @@ func (r *repairer) retire(ctx context.Context) (advice string) {
 	}
 
 	// Apply decides. This check keeps refusals out of the Raft log.
-	last := st.LastCopiesOn(r.cfg.Node, func(store *fsm.Store) bool { return cmd.Confirms(st, store) })
-	if !last.None() {
-		return last.Advice(r.cfg.Node, r.cfg.Directory.Path())
+	out := retirement{state: st, witnesses: cmd.Witnesses}
+	out.last = st.LastCopiesOn(r.cfg.Node, func(store *fsm.Store) bool { return cmd.Confirms(st, store) })
+	switch {
+	case !out.last.None():
+		out.advice = "it may hold the only copy of some data, so keep its store directory; start the nodes that are down, and see docs/troubleshooting.md#a-damaged-store"
+	case st.Level() < fsm.LevelOperations:
+		out.advice = "other nodes have all its data, and it repairs itself once all nodes are upgraded; to repair it now, rename " + r.cfg.Directory.Path()
+	default:
+		if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
+			out.advice = waiting + err.Error()
+		}
 	}
-	if st.Level() < fsm.LevelOperations {
-		return "other nodes have all its data, and it repairs itself once all nodes are upgraded; to repair it now, rename " + r.cfg.Directory.Path()
-	}
-
-	if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
-		return waiting + err.Error()
-	}
-	return ""
+	out.isDone = out.advice == ""
+	return out
 }
 
 // witnesses returns the other stores that serve.

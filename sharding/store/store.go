@@ -135,6 +135,9 @@ type Store struct {
 	failure atomic.Pointer[error]
 	// replayed counts the records of the log that the last opening has read. Each begins at 0, so failing ones make no progress.
 	replayed atomic.Uint64
+	// remains is set while a damaged store is a source of salvages, or has found that it cannot be one.
+	remains atomic.Pointer[remains]
+	status  repairStatus
 	// saved has the replicas of a lost history that are in files already, while others could not be saved yet.
 	saved map[replica.ID]bool
 }
@@ -166,6 +169,10 @@ func New(cfg Config) *Store {
 	callReadmit.Serve(cfg.Cluster, s.serveReadmit)
 	callValue.Serve(cfg.Cluster, s.serveValue)
 	callReplayed.Serve(cfg.Cluster, func(context.Context, rpc.None) (uint64, error) { return s.replayed.Load(), nil })
+	callExtents.Serve(cfg.Cluster, s.serveExtents)
+	cfg.Cluster.Handle(callFragment, s.serveFragment)
+	cfg.Cluster.Handle(callMultiPage, s.serveMultiPage)
+	callSalvage.Serve(cfg.Cluster, s.serveSalvage)
 	callCopies.Serve(cfg.Cluster, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveAnnouncement(func(d *diskSpace) *announcements { return &d.othersFull }))
 	cfg.Cluster.Handle(callCritical, s.serveAnnouncement(func(d *diskSpace) *announcements { return &d.othersCritical }))
@@ -283,7 +290,7 @@ func errClosed() error {
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was
 // opened again: nobody knows what the disk has.
 func (s *Store) Run(ctx context.Context) {
-	repairer := &repairer{Store: s}
+	repairer := &repairer{Store: s, advisedAt: map[string]time.Time{}}
 	for ctx.Err() == nil {
 		err := s.serve(ctx, repairer)
 		if err == nil || ctx.Err() != nil {
@@ -294,6 +301,7 @@ func (s *Store) Run(ctx context.Context) {
 		s.failure.Store(&err)
 		isRepairable := s.cfg.Directory != nil && (s.cfg.Directory.IsDamage(err) || errors.Is(err, ErrLostRecords))
 		if !isRepairable {
+			s.status.setAdvice("")
 			s.cfg.Logger.Warn("reopening the store", "error", err)
 		} else if repairer.repair(ctx, err) {
 			s.failure.Store(nil)
@@ -319,6 +327,7 @@ func (s *Store) serve(ctx context.Context, repairer *repairer) (err error) {
 	if err := e.attach(ctx, s.cfg.Incarnation); err != nil {
 		return err
 	}
+	repairer.beginNewEpochs(ctx, e.number)
 	e.space.load = s.Load
 	e.faults = &s.faults
 	if err := s.checkHistory(ctx, e); err != nil {

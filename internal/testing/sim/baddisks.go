@@ -155,6 +155,10 @@ func (storeDirectory) IsDamage(err error) bool { return errors.Is(err, errFlippe
 
 func (storeDirectory) Correct(context.Context) (int, error) { return 0, nil }
 
+func (storeDirectory) OpenRemains() (store.DamagedLog, error) { return nil, errors.ErrUnsupported }
+
+func (storeDirectory) Stage() (store.StagedLog, error) { return nil, errors.ErrUnsupported }
+
 func (storeDirectory) Install() (string, error) { return "", errors.ErrUnsupported }
 
 func (storeDirectory) Resume() error { return nil }

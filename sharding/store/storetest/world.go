@@ -284,6 +284,9 @@ func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte,
 	if handle == nil || self != n || to != n.name && (n.Cut.Load() != nil || other.Cut.Load() != nil) { // it may still be starting
 		return nil, store.ErrNotSent
 	}
+	if other.disk.Refuses != nil && other.disk.Refuses(method) {
+		return nil, fsm.Errorf(fsm.NotFound, "method", method, "is unknown")
+	}
 	if response, isHidden := n.hidden.Load(method); isHidden {
 		return response.([]byte), nil
 	}
@@ -347,6 +350,8 @@ type Disk struct {
 	OpenLog func() (store.Log, error)
 	// Directory, if set, holds the files of that log.
 	Directory store.Directory
+	// Refuses, if set, reports whether the node lacks a method, as an older release does.
+	Refuses func(method string) bool
 
 	mu      sync.Mutex
 	first   uint64

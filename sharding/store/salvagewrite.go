@@ -1,0 +1,127 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	"github.com/pacelinehq/paceline/sharding/multi"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// stagedWriter fills the new log of a salvage.
+type stagedWriter struct {
+	log    StagedLog
+	record []byte // that is being filled; nil for none
+}
+
+// shortage is an attempt to write the new log that has run out of disk space.
+type shortage struct {
+	free int64 // before it
+	at   time.Time
+}
+
+// stage writes the new log. After an error nothing is staged; that for a lack of space is [syscall.ENOSPC].
+func (s *salvager) stage(ctx context.Context, p salvagePlan) error {
+	log, err := s.cfg.Directory.Stage()
+	if err != nil {
+		return err
+	}
+
+	err = errors.Join(s.fillIfItMayFit(ctx, log, p), log.Close())
+	if err != nil {
+		return errors.Join(err, s.cfg.Directory.DiscardStaged())
+	}
+	return nil
+}
+
+// fillIfItMayFit does not fill the disk again and again, because the Raft log needs it too.
+func (s *salvager) fillIfItMayFit(ctx context.Context, log StagedLog, p salvagePlan) error {
+	free, err := log.Free()
+	if err == nil && free < s.shortage.free+resumeMargin && time.Since(s.shortage.at) < repeatAdviceEvery {
+		return syscall.ENOSPC
+	}
+
+	err = s.fill(ctx, &stagedWriter{log: log}, p)
+	if errors.Is(err, syscall.ENOSPC) {
+		s.shortage = shortage{free, time.Now()}
+	}
+	return err
+}
+
+func (s *salvager) fill(ctx context.Context, w *stagedWriter, p salvagePlan) error {
+	if err := w.append(s.remains.firstRecords(s.cfg.Cluster.Now(), s.lostLogs())...); err != nil {
+		return err
+	}
+
+	for _, shard := range p.shards {
+		if err := w.writeShard(ctx, shard); err != nil {
+			return err
+		}
+	}
+	return w.endRecord()
+}
+
+// firstRecords returns what the new log says of its store. It is the same store, so it stays in its in-sync sets.
+func (r *remains) firstRecords(now time.Time, losses map[string]uint64) [][]byte {
+	self := identity{Store: r.store.ID, Opened: r.store.Opened, Inherited: r.self.Inherited, Unerased: now.UnixMilli()}
+	records := [][]byte{self.record()}
+	for keyspace, stored := range r.layouts.byKeyspace {
+		records = append(records, layoutRecord{keyspace, stored}.encode())
+	}
+
+	lineage := r.lineage.known
+	if from, isAffected := r.lostFrom(losses); isAffected && from > lineage.Index { // so that the store saves its replicas
+		lineage.Index, lineage.Revision = from, 0
+	}
+	return append(records, lineage.encode())
+}
+
+func (w *stagedWriter) writeShard(ctx context.Context, shard plannedShard) error {
+	if !shard.isMulti {
+		read := func(source int, q replica.FragmentQuery) (replica.FragmentPage, error) {
+			return shard.sources[source].readFragment(ctx, q)
+		}
+		return shard.chain.Write(salvageLimits, read, func(c replica.Change) error {
+			return w.note(recordChanges, func(b []byte) []byte { return replica.AppendNote(b, shard.id, c) })
+		})
+	}
+
+	var sources []multi.Source
+	for _, source := range shard.sources {
+		sources = append(sources, func(behind string) (multi.Page, error) { return source.readMulti(ctx, shard.id, behind) })
+	}
+	return multi.Merge(sources, salvageLimits, func(c multi.Change) error {
+		return w.note(recordMulti, func(b []byte) []byte { return multi.AppendNote(b, shard.id, c) })
+	})
+}
+
+// note adds a change to a record of a kind.
+func (w *stagedWriter) note(kind byte, appendNote func([]byte) []byte) error {
+	if w.record == nil || len(w.record) > recordBytes || w.record[0] != kind {
+		if err := w.endRecord(); err != nil {
+			return err
+		}
+		w.record = []byte{kind}
+	}
+
+	w.record = appendNote(w.record)
+	return nil
+}
+
+func (w *stagedWriter) endRecord() error {
+	record := w.record
+	w.record = nil
+	if record == nil {
+		return nil
+	}
+	return w.append(record)
+}
+
+func (w *stagedWriter) append(records ...[]byte) error {
+	if free, err := w.log.Free(); err == nil && free < minFreeDisk {
+		return syscall.ENOSPC
+	}
+	return w.log.Append(records)
+}
