@@ -27,6 +27,7 @@ func TestRawIdempotencyKey(t *testing.T) {
 		"/v1/keyspaces/orders/keys/a/b?ttl=1h":         false,
 		"/v1/keyspaces/orders/reshard":                 false,
 		"/v1/keyspaces/orders/recover?acceptLoss=true": false,
+		"/v1/stores/salvage?acceptLoss=true":           false,
 	} {
 		answer, err := c.Raw(t.Context(), http.MethodPut, path, nil)
 		if err != nil || (len(answer.Body) > 0) != keyed {

@@ -231,7 +231,7 @@ type Answer struct {
 }
 
 // storeWrites matches the writes that the nodes' stores serve, which refuse an Idempotency-Key.
-var storeWrites = regexp.MustCompile(`^/v1/keyspaces/[^/?]+/(keys/|(import|reshard|reshard/plan|recover)(\?|$))`)
+var storeWrites = regexp.MustCompile(`^/v1/(keyspaces/[^/?]+/(keys/|(import|reshard|reshard/plan|recover)(\?|$))|stores/salvage(\?|$))`)
 
 // Raw sends any request: path begins with "/", body may be nil.
 func (c *Client) Raw(ctx context.Context, method, path string, body []byte, opts ...Option) (*Answer, error) {

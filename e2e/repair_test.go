@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -166,6 +167,86 @@ func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
 	good.kill()
 	f.expectCanaries("orders")
 	f.expectMarked("orders", "marked")
+}
+
+// acceptLoss runs the command that the status advises, once it does so for some nodes.
+func (f *fleet) acceptLoss(nodes ...*node) (output string) {
+	f.t.Helper()
+	const command = "paceline keyspace salvage --accept-loss"
+	for _, n := range nodes {
+		f.awaitFinding("store_damaged", n.name, command)
+		if dirs := setAsideStores(f.t, n); len(dirs) > 0 {
+			f.t.Fatalf("%s has set a last copy aside: %v", n.name, dirs)
+		}
+	}
+
+	f.t.Log(f.cli("keyspace", "salvage"))
+	output = f.cli(strings.Fields(command)[1:]...)
+	f.t.Log(output)
+	return output
+}
+
+// TestDamagedLastCopy damages a store that has last copies. One command must bring all of them back.
+func TestDamagedLastCopy(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f := running(t, 3)
+	keyspaces := []fsm.Keyspace{{Name: "orders", Shards: 16}, {Name: "single", Shards: 16, Replicas: 1}, {Name: "carts", Shards: 16, Replication: fsm.Multi}}
+	for _, k := range keyspaces {
+		f.keyspace(k)
+		f.settled(k.Name, 3)
+		f.putCanaries(k.Name)
+	}
+	f.putMarked("orders", "marked")
+	f.putCanaries("orders")
+
+	damaged := f.nodes[2]
+	damaged.term()
+	zeroMarked(t, damaged, "marked")
+	damaged.start()
+	f.awaitFinding("store_damaged", damaged.name, "keyspace carts may have lost writes")
+	f.acceptLoss(damaged)
+
+	for _, k := range keyspaces {
+		f.settled(k.Name, 3)
+		f.expectCanaries(k.Name)
+	}
+	f.expectMarked("orders", "marked")
+	f.putCanaries("single")
+}
+
+// TestSalvageAfterZeroedSectors destroys another write on each node, and one write on all of them. Only that one may be lost.
+func TestSalvageAfterZeroedSectors(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f := running(t, 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16, MinInSync: 3})
+	f.settled("orders", 3)
+	for _, key := range []string{"n1", "n2", "n3", "everywhere"} {
+		f.putMarked("orders", key)
+		f.putCanaries("orders")
+	}
+	shard, err := f.any().LookupKey(t.Context(), "orders", "everywhere")
+	must(t, err)
+
+	f.killAll()
+	for _, n := range f.nodes {
+		zeroMarked(t, n, n.name)
+		zeroMarked(t, n, "everywhere")
+		n.start()
+	}
+	if out := f.acceptLoss(f.nodes...); !regexp.MustCompile(fmt.Sprintf(`orders +\d+ +%d +-`, shard.Shard)).MatchString(out) {
+		t.Errorf("the loss is not that of shard %d alone", shard.Shard)
+	}
+
+	f.settled("orders", 3)
+	f.expectCanaries("orders")
+	for _, n := range f.nodes {
+		f.expectMarked("orders", n.name)
+	}
+	if _, _, err := f.any().GetKey(t.Context(), "orders", "everywhere"); problem(t, err).Status != 404 {
+		t.Errorf("the destroyed key: %v", err)
+	}
 }
 
 // TestFullStoreRecoversAfterDeletions writes until the stores have no disk space, and deletes the keys.

@@ -81,7 +81,7 @@ var access = map[string]httpapi.Access{
 	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
 	"list-durable-messages": httpapi.Viewer, "list-durable-tasks": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
 	"get-shard-map": httpapi.Viewer, "get-key-copies": httpapi.Viewer, "get-traffic-details": httpapi.Viewer,
-	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "plan-reshard": httpapi.Operator, "abort-reshard": httpapi.Operator, "get-reshard": httpapi.Viewer, "run-job": httpapi.Viewer,
+	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "salvage-stores": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "plan-reshard": httpapi.Operator, "abort-reshard": httpapi.Operator, "get-reshard": httpapi.Viewer, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator, "get-shard": httpapi.Viewer, "pin-shard": httpapi.Operator, "unpin-shard": httpapi.Operator,
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
 	"list-backup-schedules": httpapi.Admin, "get-backup-schedule": httpapi.Admin, "put-backup-schedule": httpapi.Admin,

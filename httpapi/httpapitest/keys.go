@@ -79,6 +79,9 @@ func (k Keys) Recover(_ context.Context, keyspace string, _ bool) (int, error) {
 	return 0, err
 }
 
+// Salvage implements [httpapi.Keys]. No store is damaged.
+func (Keys) Salvage(context.Context, bool) (store.Salvage, error) { return store.Salvage{}, nil }
+
 // Split implements [httpapi.Keys].
 func (k Keys) Split(_ context.Context, keyspace string, shards int) (*fsm.Keyspace, error) {
 	if _, err := k.alice(keyspace, "alice"); err != nil {

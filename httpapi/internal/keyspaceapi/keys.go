@@ -37,6 +37,8 @@ type Keys interface {
 	Behind(ctx context.Context, keyspace uint64) map[string]int
 	// Recover gives shards that nobody can serve to the stores that have most of them.
 	Recover(ctx context.Context, keyspace string, acceptLoss bool) (recovered int, err error)
+	// Salvage reports what the damaged stores cannot bring back, and may accept that loss.
+	Salvage(ctx context.Context, acceptLoss bool) (store.Salvage, error)
 }
 
 // KeyRoutes returns the routes of keys and values.
@@ -73,6 +75,9 @@ func (h *Handlers) KeyRoutes() []*api.Route {
 		{ID: "recover-keyspace", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/recover", Tag: tag, Summary: "Recover shards whose replicas are lost, using the newest remaining data",
 			Access: api.Admin, Answer: client.Recovered{}, Handle: h.withKeys(h.recoverKeyspace),
 			Query: []api.Param{{Name: "acceptLoss", Kind: "boolean", Doc: "Recover even if unreachable nodes may hold newer data. A shard without a surviving replica comes back empty."}}},
+		{ID: "salvage-stores", Method: http.MethodPost, Path: "/v1/stores/salvage", Tag: tag, Summary: "Report what damaged stores have lost, or accept that loss so that they open",
+			Access: api.Admin, Noted: true, Answer: client.Salvage{}, Handle: h.withKeys(salvageStores),
+			Query: []api.Param{{Name: "acceptLoss", Kind: "boolean", Doc: "Open the damaged stores without the writes that have no intact copy on any running node. Without it, nothing changes."}}},
 	}
 }
 

@@ -5,3 +5,6 @@ var (
 	UsageText       = usageText
 	EmptyShardsNote = emptyShardsNote
 )
+
+// ShowSalvage prints the result of `keyspace salvage`.
+var ShowSalvage = showSalvage

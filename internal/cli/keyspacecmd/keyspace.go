@@ -76,7 +76,7 @@ func Command(env *command.Env) *cobra.Command {
 		"paceline keyspace create files --owners workers\n" +
 		"paceline keyspace create regions --owners workers --splits eu,us --shard-name asia=0,eu=1,us=2")
 	return command.Noun("keyspace", "Manage sharded keyspaces", create, update,
-		keyspaceGet(env), keyspaceList(env), keyspaceDelete(env), keyspaceStatus(env), keyspaceLookup(env), keyspaceReshard(env), keyspaceRecover(env))
+		keyspaceGet(env), keyspaceList(env), keyspaceDelete(env), keyspaceStatus(env), keyspaceLookup(env), keyspaceReshard(env), keyspaceRecover(env), keyspaceSalvage(env))
 }
 
 func keyspaceFields(cmd *cobra.Command) *spec.Fields {

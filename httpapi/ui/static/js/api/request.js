@@ -62,6 +62,7 @@ export function request(op, draw) {
 const DESTRUCTIVE = new Set([
   'delete-keyspace', 'recover-keyspace', 'delete-key', 'delete-volume', 'abandon-volume', 'adopt-volume', 'delete-session-data', 'delete-group',
   'delete-secret', 'delete-token', 'delete-notifier', 'delete-pool', 'discard-pool-machine', 'remove-node', 'apply', 'reset-access',
+  'salvage-stores',
 ])
 
 /** The button that opens the sheet for a request other than GET. */
