@@ -1,5 +1,12 @@
 package wal
 
+import (
+	"os"
+	"testing"
+
+	"github.com/pacelinehq/paceline/internal/sys/durable"
+)
+
 // The sizes of the format and of the index.
 const (
 	Alignment     = alignment
@@ -83,3 +90,29 @@ type CachedFile struct {
 }
 
 func (f CachedFile) readCached(b []byte, at int64) bool { return f.ReadCached(b, at) }
+
+// MaxUnhashed is the largest payload without a hash that is corrected.
+const MaxUnhashed = maxUnhashed
+
+// Checksum is the CRC of a payload.
+func Checksum(b []byte) uint32 { return checksum(b) }
+
+// OpenRemainsIn reads other files than those of the directory.
+func (d Directory) OpenRemainsIn(files Files) (Remains, error) { return d.openRemains(files) }
+
+// BeforeRename has a function see each rename of a directory first, and fail it.
+func BeforeRename(t *testing.T, check func() error) {
+	t.Cleanup(func() { rename = durable.Rename })
+	rename = func(from, to string) error {
+		if err := check(); err != nil {
+			return err
+		}
+		return durable.Rename(from, to)
+	}
+}
+
+// ReplaceLink has a function stand for the creation of hard links.
+func ReplaceLink(t *testing.T, link func(from, to string) error) {
+	t.Cleanup(func() { hardLink = os.Link })
+	hardLink = link
+}

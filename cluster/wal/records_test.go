@@ -2,7 +2,10 @@ package wal_test
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/cluster/wal"
 )
@@ -33,5 +36,26 @@ func TestRecords(t *testing.T) {
 		if got, err := r.Read(n); err != nil || !bytes.Equal(got, record(n)) {
 			t.Fatalf("record %d: %d bytes, %v", n, len(got), err)
 		}
+	}
+}
+
+// BenchmarkRecords compares the append of a record with its second checksum.
+func BenchmarkRecords(b *testing.B) {
+	for _, size := range []int{256, 32 << 10, 1 << 20} {
+		records := [][]byte{noise(0, size)}
+
+		b.Run(fmt.Sprint("hash/", size), func(b *testing.B) {
+			for b.Loop() {
+				xxh3.Hash(records[0])
+			}
+		})
+		b.Run(fmt.Sprint("append/", size), func(b *testing.B) {
+			r, err := wal.OpenRecords(b.TempDir())
+			must(b, err)
+			for b.Loop() {
+				must(b, r.Append(records))
+			}
+			must(b, r.Close())
+		})
 	}
 }
