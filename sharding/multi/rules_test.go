@@ -30,9 +30,20 @@ var rules = []fsmtest.Rule{
 	{Name: "a repair writes the whole shard anew", File: "check.go", With: "	c.clean = nil\n", Without: ""},
 	{Name: "copies are compared at equal marks", File: "digest.go", With: " && m.have.same(c.have)", Without: ""},
 	{Name: "values that expire soon are not compared", File: "digest.go", With: "			c.sum -= scramble(e)\n", Without: ""},
+	{Name: "a salvage drops what a source has deleted", File: "salvage.go", With: "return hasHad && mayHaveForgotten && ", Without: "return false && hasHad && mayHaveForgotten && "},
+	{Name: "only exact marks prove a deletion", File: "salvage.go", With: "e.Number <= c.exact.of(e.Origin)", Without: "true"},
+	{Name: "a source has deleted only up to its horizon", File: "salvage.go", With: "e.Number <= c.forgot.highest()", Without: "true"},
+	{Name: "a hole ends the exact state", File: "salvage.go", With: "\t\tm.isExact = false\n", Without: ""},
+	{Name: "a hole ends a rewrite", File: "salvage.go", With: "\t\tm.isExact = false\n\t\tm.rewrite = nil\n", Without: "\t\tm.isExact = false\n"},
+	{Name: "a shard that begins behind a hole is not exact", File: "salvage.go", With: "!r.mayLackStart || ch.kind == drop", Without: "true"},
+	{Name: "a whole rewrite is exact", File: "salvage.go", With: "\tif ch.kind == again {", Without: "\tif false {"},
+	{Name: "a repeated write behind a hole is ignored", File: "salvage.go", With: "e.Number > m.exact.of(e.Origin)", Without: "true"},
+	{Name: "salvaged marks cover each entry", File: "salvage.go", With: "\t\t\tm.have = m.have.with(marks{{e.Origin, e.Number}})\n", Without: ""},
+	{Name: "a source's marks are those of its first page", File: "salvage.go", With: "\tc.entries, c.more = next.entries, next.more\n", Without: "\tc.Page = next\n"},
+	{Name: "a salvage keeps the horizon", File: "salvage.go", With: "len(forgot) > 0", Without: "false"},
 }
 
 // TestRules proves that the walks find each rule's absence.
 func TestRules(t *testing.T) {
-	fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart|TestShortenedLog|TestWriteBetweenPieces|TestReverted|TestExpir")
+	fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart|TestShortenedLog|TestWriteBetweenPieces|TestReverted|TestExpir|TestSalvage")
 }
