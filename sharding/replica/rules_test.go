@@ -93,3 +93,38 @@ var pullRules = []fsmtest.Rule{
 }
 
 func TestPullRules(t *testing.T) { fsmtest.CheckRules(t, pullRules, "TestPullWalks") }
+
+// salvageRules are those of the merge of damaged logs.
+var salvageRules = []fsmtest.Rule{
+	{Name: "a hole ends the base", File: "fragments.go", With: "f.isUntrimmed && f.holes == 0", Without: "f.isUntrimmed"},
+	{Name: "a trimmed log begins with no base", File: "fragments.go", With: "f.isUntrimmed && f.holes == 0", Without: "f.holes == 0"},
+	{Name: "a fragment covers from its first put", File: "fragments.go", With: "c.entries[0].Number - 1", Without: "c.entries[0].Number - 2"},
+	{Name: "only a base forgets deletions", File: "fragments.go", With: "d.covers && d.above == 0", Without: "d.covers"},
+	{Name: "a copy without its beginning covers nothing", File: "fragments.go", With: "d.isLoose = true", Without: "d.isLoose = false"},
+	{Name: "a copy on the own table covers only what it has carried", File: "fragments.go", With: "d.copyAbove = c.known //", Without: "d.copyAbove = 0 //"},
+	{Name: "a loose copy ends the table that it replaces", File: "fragments.go", With: "if !d.covers {", Without: "if false {"},
+	{Name: "a part covers no more than the shard did", File: "fragments.go", With: "above: whole.above,", Without: "above: 0,"},
+	{Name: "a part reaches as high as the shard did", File: "fragments.go", With: "max(x.High, d.floor)", Without: "x.High"},
+	{Name: "a split onto a part that exists covers nothing", File: "fragments.go", With: "f.current[r.id] == nil && f.sealed[r.id] == nil", Without: "true"},
+	{Name: "a page undoes the entries above its link", File: "fragmentpage.go", With: "max(q.UpTo, t.known)", Without: "t.high()"},
+	{Name: "a tail ends with its link", File: "fragmentpage.go", With: "max(q.Above, q.UpTo)", Without: "t.high()"},
+	{Name: "a page has only the keys of its part", File: "fragmentpage.go", With: "q.Part != q.Extent.Shard &&", Without: "false &&"},
+	{Name: "an open replica is read only as it was", File: "fragmentpage.go", With: "now != q.Extent", Without: "false"},
+	{Name: "a deposed leader serves only its own epoch", File: "salvage.go", With: "need.epoch() == o.High.epoch()", Without: "true"},
+	{Name: "writes that were given up are in no link", File: "salvage.go", With: "o.predatesLoss && o.Known > need", Without: "false"},
+	{Name: "the end has the highest standing", File: "salvage.go", With: "cmp.Compare(o.Epoch, top.Epoch)", Without: "0"},
+	{Name: "a whole shard has no gap", File: "salvage.go", With: "len(p.gaps) == 0", Without: "true"},
+	{Name: "a whole shard has a proven end", File: "salvage.go", With: "&& isEndProven:", Without: "&& true:"},
+	{Name: "only a store in sync proves the end", File: "salvage.go", With: "slices.Contains(row.InSync, s.Store)", Without: "len(row.InSync) > 0"},
+	{Name: "only the last stretch proves the end", File: "salvage.go", With: "o.Stretch == s.Holes", Without: "true"},
+	{Name: "a proof does not lie above the end", File: "salvage.go", With: "o.High > end", Without: "false"},
+	{Name: "a proof is from after the last loss", File: "salvage.go", With: "|| o.Epoch < row.Alone {", Without: "|| false {"},
+	{Name: "one damaged log proves nothing beside a silent store", File: "salvage.go", With: "!heard[store]", Without: "false"},
+	{Name: "a lost history is never whole", File: "salvage.go", With: "return s.HasLostHistory", Without: "return false"},
+	{Name: "the highest number of a key wins", File: "salvagemerge.go", With: "i.Number > newest.Number", Without: "false"},
+	{Name: "a gap takes only its own numbers", File: "salvagemerge.go", With: "g.above < n && n <= g.upTo", Without: "g.above < n"},
+	{Name: "a salvaged table knows what was forgotten", File: "salvagemerge.go", With: "max(piece.forgot, supplier.Forgot)", Without: "min(piece.forgot, supplier.Forgot)"},
+	{Name: "the tail of a whole shard stays uncommitted", File: "salvage.go", With: "p.Verdict != Whole", Without: "true"},
+}
+
+func TestRulesOfSalvage(t *testing.T) { fsmtest.CheckRules(t, salvageRules, "TestSalvage") }

@@ -175,7 +175,7 @@ func (p *SalvagePlan) top() (top Extent) {
 // A damaged log may also have lost its tail without a trace. So its proof counts only if all stores in sync have shown their
 // fragments, or if a second one agrees.
 func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source) bool {
-	provers := map[int]bool{}
+	provers := map[uint64]bool{}
 	heard := map[uint64]bool{}
 	for _, o := range p.offers {
 		s := sources[o.source]
@@ -190,7 +190,7 @@ func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source
 		if s.IsOpen {
 			return true
 		}
-		provers[o.source] = true
+		provers[s.Store] = true
 	}
 
 	isAnySilent := slices.ContainsFunc(row.InSync, func(store uint64) bool { return !heard[store] })
