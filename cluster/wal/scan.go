@@ -149,7 +149,7 @@ func writtenEnd(b []byte) int { return min(len(b), len(bytes.TrimRight(b, "\x00"
 func (s *damagedSegment) isTail(written []byte, at int64) bool {
 	rest := written[min(at, int64(len(written))):]
 	r, ok := s.parse(written, at)
-	return allZero(rest) || len(s.unreadable) == 0 && s.at(at).torn(rest, r, ok)
+	return allZero(rest) || (len(s.unreadable) == 0 && s.at(at).torn(rest, r, ok))
 }
 
 // parse reads the header of the record at an offset of the segment's bytes.
@@ -171,7 +171,7 @@ func (s *damagedSegment) correctRecordHeader(b []byte, at int64, mayEnd bool) (i
 	header := b[min(at, size):min(at+recordHeader, size)]
 	return s.correctHeader(header, at, func(h []byte) bool {
 		_, ok := parseRecord(h, position{s.number, at})
-		return ok || mayEnd && allZero(h)
+		return ok || (mayEnd && allZero(h))
 	})
 }
 

@@ -149,7 +149,7 @@ func AppendPage(b []byte, p Page) []byte {
 func ReadPage(b []byte) (Page, error) {
 	r := reader{replica.Reader{B: b}}
 	p := Page{more: r.Uint()&flagMore != 0, exact: r.marks(), have: r.marks(), forgot: r.marks(), entries: r.entries()}
-	if r.Bad || p.more && len(p.entries) == 0 {
+	if r.Bad || (p.more && len(p.entries) == 0) {
 		return Page{}, errors.New("cannot decode shard page")
 	}
 	return p, nil
@@ -263,7 +263,7 @@ func mergePiece(cursors []*cursor, most replica.Limits) (piece []*Entry, err err
 func nextWinner(cursors []*cursor) (winner *Entry) {
 	for _, c := range cursors {
 		e := c.head()
-		if e != nil && (winner == nil || e.Key < winner.Key || e.Key == winner.Key && e.later(winner)) {
+		if e != nil && (winner == nil || e.Key < winner.Key || (e.Key == winner.Key && e.later(winner))) {
 			winner = e
 		}
 	}

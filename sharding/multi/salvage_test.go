@@ -302,7 +302,7 @@ func TestSalvageAfterWalks(t *testing.T) {
 		w.salvage(t, i, sources...)
 		for _, key := range w.keys {
 			want, got := before.Newest(key), w.nodes[i].copy.Newest(key)
-			if live(want) != live(got) || live(want) && got.Number != want.Number {
+			if live(want) != live(got) || (live(want) && got.Number != want.Number) {
 				t.Fatalf("seed %d: %s is %v, want %v", seed, key, got, want)
 			}
 		}
