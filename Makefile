@@ -14,7 +14,7 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Every package is in one of four sets. The race detector has nothing to watch where the program
 # under test is another process, or where there is only one goroutine. The simulation meets it in the nightly tier.
-E2E_PKGS   := ./e2e ./e2e/apps ./internal/testing/compat
+E2E_PKGS   := ./e2e ./e2e/apps
 MODEL_PKGS := ./internal/testing/archtest ./internal/input/loadcsv ./internal/testing/manual ./sharding/replica ./sharding/multi
 SIM_PKG    := ./internal/testing/sim
 OTHER_PKGS  = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
@@ -196,9 +196,6 @@ test-ui: ## Test the web UI in a real browser; TIER=nightly adds the wide screen
 
 test-openapi: ## Validate the OpenAPI document, generate a client from it, and take the tour with that
 	cd e2e/openapi && $(GO) test -count=1 -vet=off -timeout $(TIMEOUT) ./...
-
-compat: bin/testsum ## Compare the Go API and the other public names with each release; a shallow clone skips the Go API
-	@$(TEST) -count=1 ./internal/testing/compat
 
 sim: TIMEOUT = 24h
 sim: bin/testsum ## Simulate clusters under faults; SEEDS=1000 for more

@@ -56,7 +56,7 @@ nightly_parts() {
   $row listeners 1 e2e-all "200 WebSockets and event streams under all faults, the chat starters, and a task's progress" part e2e "$LISTENERS"
   $row on-disk 1 e2e '2.5 GiB of durable keys on nodes of 256 MiB: a kill, a join, a reshard, an export and a restore' part e2e "$ON_DISK"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
-  $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0 and 0.7.0, and planted changes of public names' all_upgrades
+  $row upgrades 1 e2e 'upgrades from every release and in place, and the examples of the latest release' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
   $row events 1 strace 'the diagnosis of 44 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
@@ -152,10 +152,7 @@ other_e2e() {
   part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$STATE_IN_PROXY|$STEADY_SHARDS|$ALARMS|$CHECKOUT|$LISTENERS|$ON_DISK|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$SYSTEMS"
 }
 
-all_upgrades() {
-  part e2e "$UPGRADES"
-  stage_compat
-}
+all_upgrades() { part e2e "$UPGRADES"; }
 
 measure_slice() {
   local slices=("$MEASURE" "$BAD_DEPLOYS")

@@ -1,5 +1,3 @@
 // Package artifact keeps uploaded programs on the disks of nodes: it checks and unpacks
 // them, copies them between nodes, replaces lost copies, and removes unused ones.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package artifact

@@ -2,8 +2,6 @@
 // agrees on a log of commands by Raft, finds the nodes by gossip, and lets any
 // node take writes and answer reads.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // A node is a [Cluster]: [Open] checks the configuration, [Cluster.Start] runs
 // it, [Cluster.Stop] hands leadership over and keeps the membership. Several
 // fit in one process. Whatever a node shares with the outside is behind

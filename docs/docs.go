@@ -1,6 +1,6 @@
 // Package docs holds the pages of the manual, so that the binary can carry them.
 //
-// This package is not meant for users. It is outside internal/ only because go:embed cannot reach a parent directory.
+// It is outside internal/ only because go:embed cannot reach a parent directory.
 // Only internal/app imports it: otherwise each edit of a page would rebuild and retest most packages.
 package docs
 

@@ -19,11 +19,11 @@ func TestBankThroughEverything(t *testing.T) {
 	openBank(t, startWiredKeys(t, "bank")).goThroughEverything(t)
 }
 
-// TestOlderNodeInABankThroughEverything has one node of 0.7.0, which holds the cluster at that feature level.
+// TestOlderNodeInABankThroughEverything has one node of the latest release, which holds the cluster at that feature level.
 func TestOlderNodeInABankThroughEverything(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
-	old, _ := examplesOf(t, "0.7.0")
+	old, _ := latestExamples(t)
 	f := keysFleet{group: "bank"}
 	f.fleet, f.network = wiredFleet(t, 3)
 	f.flags = append(f.flags, "--allow-artifacts")

@@ -15,11 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// examplesOf returns a release with the directory of its examples, which users have copied.
-func examplesOf(t *testing.T, version string) (r release.Release, examples string) {
-	r, err := release.Find(version)
-	must(t, err)
-
+// latestExamples returns the latest release with the directory of its examples, which users have copied.
+func latestExamples(t *testing.T) (r release.Release, examples string) {
+	r = release.Latest()
 	source, err := r.Source(t.Context())
 	if errors.Is(err, release.ErrNoHistory) {
 		t.Skip(err)
@@ -28,12 +26,12 @@ func examplesOf(t *testing.T, version string) (r release.Release, examples strin
 	return r, filepath.Join(source, "examples")
 }
 
-// TestOlderExampleAuction runs the auction of 0.6.0 under bids: through an upgrade in place from that release, with
-// instances of the newest feature level, and as a group that is created at that level.
+// TestOlderExampleAuction runs the auction of the latest release under bids: through an upgrade in place from that
+// release, with instances of the newest feature level, and as a group that is created at that level.
 func TestOlderExampleAuction(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
-	from, examples := examplesOf(t, "0.6.0")
+	from, examples := latestExamples(t)
 	s := installBinary(t, 3, releaseBinary(t, from))
 	s.reachesLevel(from.Level)
 
@@ -85,26 +83,26 @@ func (a *auctionFleet) closesLots(n *node, prefix string) {
 	}
 }
 
-// TestOlderExampleRooms is TestRoomsExample with the program of 0.6.0, which passes only a TCP check.
+// TestOlderExampleRooms is TestRoomsExample with the program of the latest release.
 func TestOlderExampleRooms(t *testing.T) {
 	full(t)
-	_, examples := examplesOf(t, "0.6.0")
+	_, examples := latestExamples(t)
 	chatThroughScaleOut(t, deployRooms(t, filepath.Join(examples, "rooms"), patientCheck))
 }
 
-// TestOlderExampleStarters is TestStartersDeploy with the folders that `paceline new` of 0.7.0 writes.
+// TestOlderExampleStarters is TestStartersDeploy with the folders that `paceline new` of the latest release writes.
 func TestOlderExampleStarters(t *testing.T) {
 	full(t)
-	from, _ := examplesOf(t, "0.7.0")
+	from, _ := latestExamples(t)
 	deployStarters(t, releaseBinary(t, from))
 }
 
-// TestOlderExampleBank runs the bank of 0.7.0 through an upgrade in place from that release, and with instances of the
-// newest feature level. At each stage it repeats all earlier payments, and makes a new one.
+// TestOlderExampleBank runs the bank of the latest release through an upgrade in place from that release, and with
+// instances of the newest feature level. At each stage it repeats all earlier payments, and makes a new one.
 func TestOlderExampleBank(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
-	from, examples := examplesOf(t, "0.7.0")
+	from, examples := latestExamples(t)
 	s := installBinary(t, 3, releaseBinary(t, from))
 	s.reachesLevel(from.Level)
 

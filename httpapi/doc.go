@@ -1,5 +1,4 @@
-// Package httpapi serves Paceline's HTTP API. It is only kept compatible, and is not meant for users: a program calls the
-// API through package client.
+// Package httpapi serves Paceline's HTTP API. A program calls it through package client.
 //
 // This package is the wiring. It makes the core (internal/api), gives each topic (internal/groupapi and its like) the
 // dependencies that the topic declares, and joins their routes into one table. The router, the access checks, the metrics

@@ -3,6 +3,4 @@
 // whenever the state changes. The packages below it choose an instance
 // (balance), speak HTTP (http1), move the bytes (proxy), keep sessions
 // (session), and answer clients that do without our proxy (discovery, xds).
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package routing

@@ -1,8 +1,6 @@
 // Package scaling decides what should run: it sizes groups by their policies,
 // places their instances on nodes, and keeps what runs equal to what is wanted.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // The package has a pure half and a looping half. The pure half maps a
 // [fsm.State] and a time to proposals and can be tested as plain functions:
 // package policy evaluates policies, [Place] chooses nodes, [Planner.Plan] makes a

@@ -42,7 +42,7 @@ jobs:
         stages: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && needs.check.outputs.nightly
-          || '["packages race", "lint sim compat", "e2e", "apps browser"]') }}
+          || '["packages race", "lint sim", "e2e", "apps browser"]') }}
     steps:
       - uses: actions/checkout@v6
         with:

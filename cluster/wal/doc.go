@@ -2,6 +2,4 @@
 // to: one write and one fsync for any number of entries, where a B-tree in a
 // file takes two of each and several pages. DESIGN.md says how it survives
 // crashes.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package wal

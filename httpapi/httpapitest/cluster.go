@@ -1,7 +1,5 @@
 // Package httpapitest has a cluster of one for tests of the API and of what
 // talks to it, whose failures a test can choose.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package httpapitest
 
 import (

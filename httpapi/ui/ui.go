@@ -1,8 +1,6 @@
 // Package ui is the operator's web UI: static files in the binary, which ask the
 // API as any other client does.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // See DESIGN.md beside this file.
 package ui
 

@@ -1,7 +1,5 @@
 // Package balance picks the instance that serves a request.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // A [Set] is an immutable set of endpoints with a policy. [Set.Pick] takes no
 // lock, allocates nothing, and takes about 40 ns at a thousand endpoints; any
 // number of goroutines may call it. What changes while requests run, the

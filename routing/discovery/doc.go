@@ -3,7 +3,5 @@
 // and SRV, its instances and the nodes by name. Every node answers from its
 // own copy of the replicated state.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // See DESIGN.md beside this file, and docs/discovery.md for how to use it.
 package discovery

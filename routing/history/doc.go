@@ -1,8 +1,6 @@
 // Package history keeps an hour of a node's traffic in steps of a fixed length, and
 // adds up the steps of several nodes.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // It is pure: the node reads the counters of its proxy at the end of each step, and
 // asks the other nodes.
 package history

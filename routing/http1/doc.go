@@ -2,8 +2,6 @@
 // sides of a reverse proxy: heads are parsed, bodies are framed, and nothing is
 // interpreted beyond that.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // It is strict. Whatever two parsers could read differently is refused with a
 // status and a reason, because a proxy that repairs a message lets a client
 // smuggle a second one past it. A malformed response is an error as well, unless

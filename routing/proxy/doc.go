@@ -4,6 +4,4 @@
 // held during I/O, and asks nobody: everything it needs stands in an immutable
 // plan that it loads with one atomic load.
 // dispatch.go shows the stages of a request, and DESIGN.md where to make a change.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package proxy

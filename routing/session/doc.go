@@ -2,6 +2,4 @@
 // each session to an instance once; a sealed cookie then carries the
 // assignment, so that any node serves the next request without a lookup and
 // without a quorum.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package session

@@ -4,7 +4,5 @@
 // from the node's own copy of the replicated state. A client dials
 // xds:///GROUP.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // See DESIGN.md beside this file, and docs/discovery.md for how to use it.
 package xds

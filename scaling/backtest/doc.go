@@ -1,7 +1,5 @@
 // Package backtest plays recorded load against a model of a group.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // [NewLoad] turns samples into load for each second. [Run] plays it against a
 // [Model] whose size a [Scaler] sets: a group's own policies, a model of
 // another autoscaler, perfect foresight, or a fixed size. The same input always

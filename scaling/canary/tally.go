@@ -1,7 +1,5 @@
 // Package canary judges a new version by what the proxies measure of it and of its baseline.
 // It is pure: counts go in, a verdict comes out.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package canary
 
 import (

@@ -1,7 +1,5 @@
 // Package driver says what it takes to run instances on one node.
 //
-// This package is meant for users.
-//
 // A [Driver] makes instances real: processes, containers, machines. The node's
 // agent (scaling/agent) is its only caller. The package holds the contract and
 // its data; scaling/driver/process and its siblings implement it, and

@@ -1,7 +1,5 @@
 // Package forecast gives an upper bound on the load of the next minutes.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // A [Model] tries a few simple predictors on the past week, takes the one that
 // did best, and adds the margin that its own errors call for. The bound depends
 // on the minutes within [Span] alone, so a new leader that rebuilds a model

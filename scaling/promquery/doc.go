@@ -1,5 +1,3 @@
 // Package promquery asks a Prometheus server for one number. Its errors are short sentences
 // without the server's address or credentials, because they end up in decisions.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package promquery

@@ -1,5 +1,3 @@
 // Package multi is the replication of a shard to which every copy takes writes: the later write wins wherever two
 // meet. It has no clock, no lock, no disk and no network.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package multi

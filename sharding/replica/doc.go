@@ -1,5 +1,3 @@
 // Package replica is the replication of one shard: tables, and the messages between the store that leads
 // and those that follow. It has no clock, no lock, no disk and no network.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package replica

@@ -69,5 +69,5 @@ func (k *ServedKind) PlainEvents(c fsm.Change) []client.Event {
 	}
 
 	noun := strings.ReplaceAll(k.Name, "-", " ")
-	return []client.Event{{Type: k.API.PlainNoun + "." + step, Group: k.PathParams(c.Key)["group"], Name: c.Key, Message: noun + " " + c.Key + " was " + step}}
+	return []client.Event{{Type: k.API.Name + "." + step, Group: k.PathParams(c.Key)["group"], Name: c.Key, Message: noun + " " + c.Key + " was " + step}}
 }

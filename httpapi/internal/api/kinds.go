@@ -17,9 +17,6 @@ type Kind struct {
 	Add func(b *Batch, c *Call, d client.Description) error
 	// Events returns the events of a changed row; nil for those of [ServedKind.PlainEvents].
 	Events func(fsm.Change) []client.Event
-	// PlainNoun repeats the name if events is nil. The compatibility test reads the types of events from the source,
-	// and would credit every kind with the plain ones if they were made of name.
-	PlainNoun string
 }
 
 // ServedKind is a kind of resource with its part of the API.

@@ -17,7 +17,7 @@ const nounBackupSchedule = "backup schedule"
 // Kind returns the API of backup schedules.
 func (h *Handlers) Kind() api.Kind {
 	return api.Kind{
-		Name: fsm.KindBackupSchedule, Routes: h.backupScheduleRoutes, PlainNoun: fsm.KindBackupSchedule,
+		Name: fsm.KindBackupSchedule, Routes: h.backupScheduleRoutes,
 		Add: func(b *api.Batch, c *api.Call, d client.Description) error {
 			return api.AppendPut(&b.Command.BackupSchedules, backupScheduleResource, c, b, d)
 		},

@@ -25,7 +25,7 @@ type Notifiers interface {
 // Kind returns the API of notifiers.
 func (h *Handlers) Kind() api.Kind {
 	return api.Kind{
-		Name: fsm.KindNotifier, Routes: h.notifierRoutes, PlainNoun: fsm.KindNotifier,
+		Name: fsm.KindNotifier, Routes: h.notifierRoutes,
 		Add: func(b *api.Batch, c *api.Call, d client.Description) error {
 			return api.AppendPut(&b.Command.Notifiers, h.notifierResource, c, b, d)
 		},

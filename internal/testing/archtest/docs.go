@@ -3,7 +3,6 @@ package archtest
 import (
 	"go/ast"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -31,30 +30,6 @@ func checkPackageDoc(c *checker, p *Package) {
 	}
 	if documented == 0 {
 		c.report(src[0], src[0].AST.Name.Pos(), "package %s has no package comment", p.name())
-	}
-}
-
-// The comment of a public package has one of these two statements.
-const (
-	forUsers       = "is meant for users"
-	keptCompatible = "is not meant for users"
-)
-
-// checkPackageAudience reports a package that users can import, unless its comment says whether they should.
-func checkPackageAudience(c *checker, p *Package) {
-	src := p.sources()
-	isHidden := slices.Contains(strings.Split(p.Dir, "/"), "internal")
-	if len(src) == 0 || isHidden || p.name() == "main" || within(p.Dir, "e2e") { // e2e has only tests
-		return
-	}
-
-	var words []string
-	for _, f := range src {
-		words = append(words, strings.Fields(f.AST.Doc.Text())...)
-	}
-	doc := strings.Join(words, " ")
-	if strings.Contains(doc, forUsers) == strings.Contains(doc, keptCompatible) {
-		c.reportLine(p.Dir, 0, "the package comment must say either that it %q, or that it %q and only kept compatible; a new package belongs under internal/", forUsers, keptCompatible)
 	}
 }
 

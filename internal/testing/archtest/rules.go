@@ -53,8 +53,6 @@ func Rules() []Rule {
 			Why: "the listing of fsm is its only map"},
 		{Name: "package-doc", check: checkPackageDoc,
 			Why: "a reader starts at the package's purpose"},
-		{Name: "package-audience", check: checkPackageAudience,
-			Why: "users cannot tell the few packages for them from the machinery that was exported once"},
 		{Name: "exported-doc", check: checkExportedDocs,
 			Why: "what others may use has to say what it does"},
 		{Name: "design", check: checkDesign,

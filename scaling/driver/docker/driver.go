@@ -1,6 +1,4 @@
 // Package docker runs instances as containers of a Docker engine on the node's machine.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package docker
 
 import (

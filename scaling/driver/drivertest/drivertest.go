@@ -1,7 +1,5 @@
 // Package drivertest is the suite that every driver passes. A driver's test
 // calls [Run] with a function that opens the driver and describes instances.
-//
-// This package is meant for users.
 package drivertest
 
 import (

@@ -2,8 +2,6 @@
 // what drives drivers, and for the simulated cluster, where it stands for the
 // machine and so outlives the node that uses it.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // It starts no goroutines and works in virtual time. It counts launches, so
 // that a simulation can prove that no instance was started twice.
 package fake

@@ -1,8 +1,6 @@
 // Package process is the driver that runs instances as processes of the
 // machine.
 //
-// This package is not meant for users. Its exported names are only kept compatible.
-//
 // A process gets a session of its own, a minimal environment, a port and a log
 // that is written without the node, so that it needs nothing of the node: the
 // node may die and come back, and adopts it. What was started is written to

@@ -1,7 +1,5 @@
 // Package webhook orders machines from a provisioner, by signed HTTP calls.
 //
-// This package is meant for users.
-//
 // The driver stores nothing, and lists the machines of the whole cluster, so that
 // any node can take one over. docs/reference/containers.md describes the protocol.
 package webhook

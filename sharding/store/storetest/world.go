@@ -1,6 +1,4 @@
 // Package storetest has nodes with stores in one process, for the tests of what uses package store.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package storetest
 
 import (

@@ -1,2 +1,0 @@
-// Package silent does not say for whom it is.
-package silent

@@ -1,4 +1,0 @@
-// Package client calls the API.
-//
-// This package is meant for users.
-package client

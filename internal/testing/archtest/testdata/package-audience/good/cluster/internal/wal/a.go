@@ -1,2 +1,0 @@
-// Package wal is hidden.
-package wal

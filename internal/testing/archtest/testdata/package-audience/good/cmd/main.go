@@ -1,2 +1,0 @@
-// Command paceline cannot be imported.
-package main
