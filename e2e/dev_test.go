@@ -224,7 +224,7 @@ until_ok paceline node get n3
 paceline node remove n2 --force --wait
 paceline node leave n3
 kill -0 $dev
-paceline template put web --command @sample
+paceline template create web --command @sample
 paceline group create web --template web --min 1 --max 1 --wait
 kill $dev
 wait $dev`)

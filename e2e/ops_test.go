@@ -270,7 +270,7 @@ func TestTokens(t *testing.T) {
 		return code
 	}
 	eventually(t, settleDeadline, "the admin being served", func() error {
-		if code := ask("first-admin-token", "template", "put", "web", "--command", fsm.SampleCommand); code != 0 {
+		if code := ask("first-admin-token", "template", "create", "web", "--command", fsm.SampleCommand, "--idempotency-key", "web"); code != 0 {
 			return fmt.Errorf("exit status %d", code)
 		}
 		return nil
@@ -284,7 +284,7 @@ func TestTokens(t *testing.T) {
 		{"the node's own token", "", []string{"template", "list"}, 0},
 		{"a wrong token", "first-admin-tokex", []string{"template", "list"}, denied},
 		{"a viewer reads", "first-viewer-token", []string{"template", "list"}, 0},
-		{"a viewer writes", "first-viewer-token", []string{"template", "put", "web", "--command", fsm.SampleCommand}, denied},
+		{"a viewer writes", "first-viewer-token", []string{"template", "create", "web", "--command", fsm.SampleCommand}, denied},
 	} {
 		if code := ask(k.token, k.args...); code != k.want {
 			t.Errorf("%s: exit status %d, want %d", k.name, code, k.want)

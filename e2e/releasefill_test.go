@@ -61,10 +61,10 @@ func (f *releaseFleet) hasSite() bool {
 	return err == nil && len(f.nodes) > 1
 }
 
-// describe writes every description with the commands of the first release.
-func (f *releaseFleet) describe(bin, groupVerb string) {
+// describe writes every description with a verb for groups, and one for the other kinds.
+func (f *releaseFleet) describe(bin, groupVerb, verb string) {
 	f.t.Helper()
-	commands := map[string]string{"template": "template put", "group": "group " + groupVerb, "policy": "policy put web"}
+	commands := map[string]string{"template": "template " + verb, "group": "group " + groupVerb, "policy": "policy " + verb + " web"}
 	for _, d := range f.descriptions() {
 		f.mustInvoke(invocation{bin: bin, line: commands[d.kind] + " " + d.name + " -f -", input: "name: " + d.name + "\n" + d.fields})
 	}
@@ -129,7 +129,7 @@ func (f *releaseFleet) fillGroups() {
 	f.t.Helper()
 	f.writeFile("site/whoami", sitePage)
 	f.writeFile("site/healthz", "")
-	f.describe(f.old, "create")
+	f.describe(f.old, "create", "put") // the first release has no other verb
 
 	// A group that stays on an older version of its template, and things that were deleted.
 	for _, line := range []string{
@@ -359,7 +359,7 @@ func (f *releaseFleet) redeploy() {
 		f.mustRun(present(), deployTool, "--run-first", "tool migrate")
 		f.mustRun(present(), "plan -f exported")
 	}
-	f.describe(present(), "update")
+	f.describe(present(), "update", "update")
 
 	if after := versions(); fmt.Sprint(after) != fmt.Sprint(before) {
 		f.t.Errorf("unchanged descriptions made versions or rollouts:\nbefore: %q\nafter:  %q", before, after)

@@ -158,7 +158,7 @@ func TestRouteAccess(t *testing.T) {
 	for _, r := range httpapi.Routes() {
 		seen[r.ID] = true
 		need, listed := accessOf(r.ID, r.Method, r.Path)
-		if !listed || need != r.Access || rank[r.Access] == 0 || dataRoutes[r.ID] != r.Data {
+		if !listed || need != r.Access || rank[r.Access] == 0 || dataRoutes[r.ID] != string(r.Data) {
 			t.Errorf("%s %s (%s) is for %q with data %q, expected %q, %q", r.Method, r.Path, r.ID, r.Access, r.Data, need, dataRoutes[r.ID])
 			continue
 		}

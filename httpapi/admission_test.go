@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 )
 
 // smallLimit has a reserve of 4.
@@ -47,7 +48,7 @@ func (l *line) wantStatus(want int) {
 }
 
 func TestWaitsLeaveConnectionsFree(t *testing.T) {
-	if httpapi.MaxWatchers+httpapi.MaxBlocked+httpapi.MaxStreams >= httpapi.DefaultConnections {
+	if limits.MaxWatchers+limits.MaxBlocked+httpapi.MaxStreams >= httpapi.DefaultConnections {
 		t.Error("those who wait can take every connection")
 	}
 }

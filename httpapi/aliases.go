@@ -17,10 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/volumeapi"
 )
 
-// The core and the topics cannot import this package, so they declare these types and constants.
-
-// Access is what a caller must be to use a route.
-type Access = api.Access
+// The topics cannot import this package, so they declare what [Config] needs. These names let a node supply it.
 
 // AccessLogs has the requests that the nodes' proxies have received.
 type AccessLogs = trafficapi.AccessLogs
@@ -107,55 +104,15 @@ type VolumeSource = volumeapi.VolumeSource
 // Written is what a write has left.
 type Written[T any] = api.Written[T]
 
-// The levels of access, each with all that the ones before it may do.
-const (
-	// Public needs no token: probes and the description of the API.
-	Public Access = api.Public
-	// Viewer may read.
-	Viewer Access = api.Viewer
-	// Operator may change how much runs, and where.
-	Operator Access = api.Operator
-	// Deployer may change what runs, which is to run code.
-	Deployer Access = api.Deployer
-	// Admin may change the cluster itself and take its whole state away.
-	Admin Access = api.Admin
-)
-
-// Instance is what the token of an instance makes its caller. It is no level: it
-// opens what the routes' table calls the instance's own, and nothing else.
-const Instance Access = api.Instance
-
 // DataPatience is how long a node may be without a leader and still let tokens read and
 // change data, which needs none: one of them may have been revoked meanwhile.
 const DataPatience = api.DataPatience
 
-// The limits of the API.
 const (
-	// MaxBodyBytes is the largest JSON body.
-	MaxBodyBytes = limits.MaxBodyBytes
-	// MaxSnapshotBytes is the largest snapshot that can be restored.
-	MaxSnapshotBytes = limits.MaxSnapshotBytes
-	// MaxDepth is how deep JSON may nest.
-	MaxDepth = limits.MaxDepth
-	// DefaultPage and MaxPage are the sizes of a page of a listing.
-	DefaultPage = limits.DefaultPage
-	MaxPage     = limits.MaxPage
-	// MaxSamples is how many samples one request may push.
-	MaxSamples = limits.MaxSamples
-	// MaxHeartbeatOutput is how much an instance may say in a heartbeat.
-	MaxHeartbeatOutput = limits.MaxHeartbeatOutput
-	// MaxFieldErrors bounds the field errors of one problem.
-	MaxFieldErrors = limits.MaxFieldErrors
-	// DefaultConnections caps the open connections of a server. It and the next three limits each have a reserve of a
-	// quarter on top, for the tokens that hold little.
+	// DefaultConnections caps the open connections of a server.
 	DefaultConnections = limits.DefaultConnections
-	// MaxStreams caps the open event and log streams.
-	MaxStreams = limits.MaxStreams
-	// MaxBlocked caps the blocking reads that wait at one time.
-	MaxBlocked = limits.MaxBlocked
-	// MaxWatchers caps the readers that wait for services, blocking or by a
-	// stream. One costs a connection, and shares everything else.
-	MaxWatchers = limits.MaxWatchers
 	// DefaultWriteTimeout is how long a write may wait for a quorum.
 	DefaultWriteTimeout = limits.DefaultWriteTimeout
+	// MaxStreams caps the open event and log streams.
+	MaxStreams = limits.MaxStreams
 )

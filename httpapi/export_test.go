@@ -58,8 +58,8 @@ func PutBodies() (types []reflect.Type) {
 	return types
 }
 
-// Table returns the routes.
-var Table = table
+// Routes returns the table of routes.
+var Routes = table
 
 // Document renders the OpenAPI document.
 func Document() ([]byte, error) { return openapi.Render(table()) }
@@ -74,3 +74,18 @@ var PathExamples = openapi.PathExamples
 func IsOpenToOwners(id string) bool {
 	return slices.ContainsFunc(table(), func(r *api.Route) bool { return r.ID == id && r.Own == "keyspace" })
 }
+
+// unservedTopics returns topics without dependencies, whose routes can be listed but not called.
+func unservedTopics() *topics { return newTopics(Config{}, &api.Server{}, 0) }
+
+// Access is what a caller must be to use a route.
+type Access = api.Access
+
+// The levels of access.
+const (
+	Public   = api.Public
+	Viewer   = api.Viewer
+	Operator = api.Operator
+	Deployer = api.Deployer
+	Admin    = api.Admin
+)

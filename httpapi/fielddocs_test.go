@@ -31,7 +31,7 @@ func TestFieldDocs(t *testing.T) {
 		for _, file := range files {
 			f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments|parser.SkipObjectResolution)
 			must(t, err)
-			if !strings.HasSuffix(file, "_test.go") && filepath.Base(file) != "deprecated.go" {
+			if !strings.HasSuffix(file, "_test.go") {
 				collectDocs(f, docs)
 			}
 		}

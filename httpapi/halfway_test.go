@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 )
 
 // halfway begins a snapshot and does not finish it.
@@ -72,7 +73,7 @@ func (u unreadable) Read([]byte) (int, error) {
 func TestTooLargeIsRefusedUnread(t *testing.T) {
 	a := newAPI(t)
 	req, _ := http.NewRequestWithContext(t.Context(), "PUT", "/v1/templates/big", unreadable{t})
-	req.ContentLength = httpapi.MaxBodyBytes + 1
+	req.ContentLength = limits.MaxBodyBytes + 1
 	problem(t, a.send(req), 413, fsm.TooLarge)
 }
 

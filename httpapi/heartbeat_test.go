@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 )
 
 func TestHeartbeatsAreHandedOn(t *testing.T) {
@@ -28,7 +29,7 @@ func TestHeartbeatsAreHandedOn(t *testing.T) {
 	if a.cluster.State().Index() != before {
 		t.Error("a heartbeat was written to the log")
 	}
-	longest := `{"status":"fail","output":"` + strings.Repeat("x", httpapi.MaxHeartbeatOutput) + `"}`
+	longest := `{"status":"fail","output":"` + strings.Repeat("x", limits.MaxHeartbeatOutput) + `"}`
 	want[client.HeartbeatTaken](t, a.do("PUT", "/v1/instances/"+id+"/health", longest), 200)
 	hearts.Err = fsm.Errorf(fsm.Conflict, "instance", id, "has no ttl check")
 	problem(t, a.do("PUT", "/v1/instances/"+id+"/health", `{"status":"pass"}`), 409, fsm.Conflict)
@@ -41,7 +42,7 @@ func TestHeartbeatsThatAreRefused(t *testing.T) {
 	problem(t, a.do("PUT", "/v1/instances/none/health", `{"status":"pass"}`), 404, fsm.NotFound)
 	for body, field := range map[string]string{
 		`{"status":"passing"}`: "status", `{}`: "status", `{"status":"pass","ttl":"1s"}`: "ttl",
-		`{"status":"fail","output":"` + strings.Repeat("x", httpapi.MaxHeartbeatOutput+1) + `"}`: "output",
+		`{"status":"fail","output":"` + strings.Repeat("x", limits.MaxHeartbeatOutput+1) + `"}`: "output",
 	} {
 		p := problem(t, a.do("PUT", url, body), 422, fsm.Invalid)
 		if got := fieldsOf(p); !slices.Contains(got, field) {

@@ -135,7 +135,7 @@ func TestEveryRouteRespondsToALargeUpload(t *testing.T) {
 	serveOn(t, newAPI(t, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) }), l)
 	addr := l.Addr().String()
 
-	for _, r := range httpapi.Table() {
+	for _, r := range httpapi.Routes() {
 		if r.Method == http.MethodGet {
 			continue
 		}

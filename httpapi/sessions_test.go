@@ -478,7 +478,7 @@ func TestSessionMetrics(t *testing.T) {
 	a.route("anna")
 	a.route("bert")
 	a.cluster.Report(httpapitest.InstanceID(1), fsm.Failed, "")
-	has(`paceline_sessions{group="web"} 2`, `paceline_sessions_orphaned{group="web"} 1`, `paceline_sessions_homeless{group="web"} 1`, `paceline_sessions_assigned_total{group="web"} 2`)
+	has(`paceline_sessions{group="web"} 2`, `paceline_sessions_orphaned{group="web"} 1`, `paceline_sessions_assigned_total{group="web"} 2`)
 	a.route("anna")
 	a.route("bert")
 	a.do("DELETE", sessionPath("anna", ""), "")

@@ -207,9 +207,6 @@ func (t *topics) collectors(ctx context.Context, cluster api.Cluster) []promethe
 	)
 }
 
-// unservedTopics returns topics without dependencies, whose routes can be listed but not called.
-func unservedTopics() *topics { return newTopics(Config{}, &api.Server{}, 0) }
-
 // auditOf returns the function that adds a record to the audit trail, if the node has one.
 func auditOf(cfg Config) func(fsm.AuditRecord) {
 	if cfg.Audit == nil {

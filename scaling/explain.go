@@ -25,11 +25,7 @@ type GroupExplanation struct {
 	Completed int `json:"completed,omitempty"`
 	// Suspect instances are unhealthy for their own node, but answer another
 	// one, and are not replaced.
-	Suspect int `json:"suspect,omitempty"`
-	// Doubted has the same value as Suspect.
-	//
-	// Deprecated: Use Suspect.
-	Doubted  int `json:"doubted,omitempty"`
+	Suspect  int `json:"suspect,omitempty"`
 	Draining int `json:"draining"`
 	// OnDownNodes counts the active instances that are kept although their node is down, because they respond or nothing could
 	// replace them. They count as neither running nor healthy.
@@ -143,5 +139,4 @@ func (e *GroupExplanation) countInstances(g *group.Group) {
 	e.Suspect = active.Count(func(i *fsm.Instance) bool {
 		return instance.IsSick(i) && g.Spared[i.ID] != "" && g.Ledger.IsReady(i.Node)
 	})
-	e.Doubted = e.Suspect
 }

@@ -22,7 +22,6 @@ type Metrics struct {
 	failures     *prometheus.CounterVec
 	questions    *prometheus.CounterVec
 	suspected    prometheus.Gauge
-	doubted      prometheus.Gauge // the deprecated name of suspected
 	passes       prometheus.Histogram
 	backoffs     prometheus.Gauge
 	rollouts     *prometheus.CounterVec
@@ -81,9 +80,6 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			Name: "paceline_scaling_suspect_instances",
 			Help: "Unhealthy instances not being replaced because a recheck from another node passed or is pending.",
 		}),
-		doubted: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_scaling_doubted_instances", Help: "Deprecated: use paceline_scaling_suspect_instances.",
-		}),
 		passes: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "paceline_scaling_reconcile_seconds", Help: "Time to plan a reconcile pass.",
 			Buckets: prometheus.ExponentialBuckets(0.00025, 4, 8),
@@ -94,7 +90,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	for _, c := range []prometheus.Collector{
 		m.evaluations, m.decisions, m.proposals, m.late, m.launches, m.replacements,
-		m.drains, m.displaced, m.nodesDown, m.failures, m.questions, m.suspected, m.doubted, m.passes, m.backoffs, m.rollouts,
+		m.drains, m.displaced, m.nodesDown, m.failures, m.questions, m.suspected, m.passes, m.backoffs, m.rollouts,
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err

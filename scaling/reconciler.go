@@ -36,10 +36,6 @@ type ReconcilerConfig struct {
 	Witness    Witness
 	AskEvery   time.Duration
 	SuspectFor time.Duration
-	// DoubtFor is used if SuspectFor is 0.
-	//
-	// Deprecated: Use SuspectFor.
-	DoubtFor time.Duration
 	// Proxies measure canaries; without them no canary is judged. If they are also [Meters], so is every other rollout.
 	Proxies Proxies
 	// Problems returns, by group, what a status reports now that a version may have caused; nil for nothing.
@@ -78,7 +74,7 @@ func NewReconciler(cfg ReconcilerConfig, cluster Cluster, nodes Liveness) *Recon
 	cfg.Debounce = orDefault(cfg.Debounce, 10*time.Millisecond)
 	cfg.Retry = orDefault(cfg.Retry, 500*time.Millisecond)
 	cfg.AskEvery = orDefault(cfg.AskEvery, 30*time.Second)
-	cfg.SuspectFor = orDefault(cfg.SuspectFor, orDefault(cfg.DoubtFor, 10*time.Minute))
+	cfg.SuspectFor = orDefault(cfg.SuspectFor, 10*time.Minute)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Metrics == nil {
 		cfg.Metrics = unregistered()

@@ -117,7 +117,6 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 	})
 	d.spared = spared
 	d.met.suspected.Set(float64(len(spared)))
-	d.met.doubted.Set(float64(len(spared)))
 	return spared
 }
 

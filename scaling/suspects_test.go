@@ -154,13 +154,7 @@ func TestAnInstanceThatAnswersIsNotReplaced(t *testing.T) {
 		if len(spared) != 1 || spared[id] != "n3" || c.count("paceline_scaling_suspect_instances", "") != 1 {
 			t.Errorf("suspected: %v", spared)
 		}
-		if n := c.count("paceline_scaling_doubted_instances", ""); n != 1 {
-			t.Errorf("the deprecated name of the gauge has %v", n)
-		}
 		e, err := scaling.Explain(c.State(), "web", time.Now(), scaling.Limits{}, spared)
-		if e.Doubted != 1 || c.r.Doubted()[id] != "n3" {
-			t.Errorf("by the deprecated names: %d, %v", e.Doubted, c.r.Doubted())
-		}
 		if err != nil || e.Suspect != 1 || !strings.HasSuffix(e.Sentence, "1 unhealthy; 1 of them not replaced because they pass health checks from another node") {
 			t.Errorf("got %+v, %v", e, err)
 		}

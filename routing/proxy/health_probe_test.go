@@ -111,7 +111,6 @@ func TestFrozenNode(t *testing.T) {
 	if f.p.Probes("hung") == 0 || f.p.Probes("unreachable") != 0 {
 		t.Errorf("probes: %d hung, %d unreachable", f.p.Probes("hung"), f.p.Probes("unreachable"))
 	}
-	checkLooks(t, f)
 	if f.p.UnderWay().Instances == 0 {
 		t.Error("the POST was given up")
 	}

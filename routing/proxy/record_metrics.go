@@ -84,9 +84,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	collectHTTPS(&p.stats, count)
 	collectBudget(p.budget, count, gauge)
 	for result, name := range probeResults {
-		probes := p.prober.results[result].Load()
-		count(descProbes, probes, name)
-		count(descLooks, probes, looksFound[result])
+		count(descProbes, p.prober.results[result].Load(), name)
 	}
 	for cause := range loss.NumCauses {
 		count(descResets, p.losses.checker.Resets(cause), cause.String())

@@ -50,7 +50,7 @@ type cluster struct {
 
 func newCluster() *cluster { return &cluster{Cluster: fsmtest.New()} }
 
-// Propose implements agent.Cluster.
+// Propose implements fsm.Cluster.
 func (c *cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +71,7 @@ func (c *cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	return res, err
 }
 
-// Watch implements agent.Cluster.
+// Watch implements fsm.Cluster.
 func (c *cluster) Watch(ctx context.Context, from uint64) iter.Seq2[fsm.ChangeSet, error] {
 	return func(yield func(fsm.ChangeSet, error) bool) {
 		c.set(func(c *cluster) {

@@ -31,8 +31,6 @@ func sessionMetrics() []sessionMetric {
 		series("", "Sticky sessions.", prometheus.GaugeValue, func(s *affinity.SessionStats) float64 { return float64(s.Sessions) }),
 		series("_orphaned", "Sticky sessions whose instance has stopped and that have not been moved yet.", prometheus.GaugeValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
-		series("_homeless", "Deprecated: use paceline_sessions_orphaned.", prometheus.GaugeValue,
-			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
 		series("_assigned_total", "Sticky sessions assigned to an instance.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Assigned) }),
 		series("_moved_total", "Sticky sessions moved because their instance stopped.", prometheus.CounterValue,

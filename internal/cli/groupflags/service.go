@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,12 +20,6 @@ import (
 // serviceFields are the flags of a group's service. The rest of a service,
 // which few need, is set by a file.
 func serviceFields(cmd *cobra.Command, f *spec.Fields) {
-	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "sticky" { // the flag's name in earlier releases
-			name = "sessions"
-		}
-		return pflag.NormalizedName(name)
-	})
 	cmd.Flags().Bool("no-service", false, "do not route traffic to the group")
 	cmd.Flags().Bool("route", false, "route requests from the nodes' shared listener to the group")
 	f.Tie(cmd, "no-service", "service", func(c *cobra.Command) (any, error) { return nil, checkNoService(c) })

@@ -68,7 +68,7 @@ func PolicyCommand(env *command.Env) *cobra.Command {
 		"paceline policy create web busy --metric cpu --operator '>' --threshold 70 --direction up --adjustment 1\n" +
 		"paceline policy create web -f busy.yaml")
 	update := r.Update("paceline policy update web busy --threshold 80\npaceline policy update web busy --mode off")
-	return command.Noun("policy", "Manage scaling policies", create, update, r.Put(), policyGet(env), policyList(env), policyDelete(env))
+	return command.Noun("policy", "Manage scaling policies", create, update, policyGet(env), policyList(env), policyDelete(env))
 }
 
 // policyFields are the flags that describe a policy.

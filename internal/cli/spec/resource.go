@@ -62,10 +62,7 @@ type Resource[T any] struct {
 
 // Create makes the verb create.
 func (r Resource[T]) Create(example string) *cobra.Command {
-	cmd := r.writer("create", "Create a "+r.Kind, example)
-	cmd.Flags().Bool("create-only", true, "") // scripts for earlier releases pass it
-	_ = cmd.Flags().MarkHidden("create-only")
-	return cmd
+	return r.writer("create", "Create a "+r.Kind, example)
 }
 
 // Update makes the verb update.
@@ -73,14 +70,7 @@ func (r Resource[T]) Update(example string) *cobra.Command {
 	return r.writer("update", "Update a "+r.Kind+"; fields that you do not specify are unchanged", example)
 }
 
-// Put makes the deprecated verb put, which creates or replaces. The help does not list it.
-func (r Resource[T]) Put() *cobra.Command {
-	cmd := r.writer("put", "Create or replace a "+r.Kind, "paceline apply -f "+r.Kind+".yaml")
-	cmd.Hidden = true
-	return cmd
-}
-
-// writeCommand is the verb create, update or put of a resource, with its flags.
+// writeCommand is the verb create or update of a resource, with its flags.
 type writeCommand[T any] struct {
 	Resource[T]
 	verb       string
@@ -91,7 +81,7 @@ type writeCommand[T any] struct {
 	wait       time.Duration
 }
 
-// writer makes the verb create, update or put.
+// writer makes the verb create or update.
 func (r Resource[T]) writer(verb, short, example string) *cobra.Command {
 	use, args := verb+" [NAME]", cobra.RangeArgs(0, 1)
 	if r.Group {
@@ -112,8 +102,6 @@ func (r Resource[T]) writer(verb, short, example string) *cobra.Command {
 	case "update":
 		fileHelp = "YAML or JSON file with the fields to change (null removes a field), or - for standard input; flags override its fields"
 		w.conditions.Add(cmd)
-	default:
-		w.conditions.AddCreate(cmd)
 	}
 	cmd.Flags().StringVarP(&w.file, "file", "f", "", fileHelp)
 
@@ -158,7 +146,7 @@ func (w *writeCommand[T]) run(ctx context.Context, c *client.Client, args []stri
 	if w.Options != nil {
 		opts = append(opts, w.Options(w.cmd, name)...)
 	}
-	if w.verb == "create" && createsOnly(w.cmd) {
+	if w.verb == "create" && !w.cmd.Flags().Changed("if-revision") { // that flag names the revision to replace
 		opts = append(opts, client.IfAbsent())
 	}
 	return from.Locate(w.cmd, w.Write(ctx, c, w.verb, names, d, opts, w.wait))
@@ -205,22 +193,11 @@ func (r Resource[T]) pathNames(args []string, d Document) ([]string, error) {
 	return append(slices.Clone(args), name), nil
 }
 
-// createsOnly reports whether create must refuse an existing resource. It must, unless --if-revision names the revision to replace
-// and --create-only was not given.
-func createsOnly(cmd *cobra.Command) bool {
-	only, _ := cmd.Flags().GetBool("create-only")
-	asked := only && cmd.Flags().Changed("create-only")
-	return asked || !cmd.Flags().Changed("if-revision")
-}
-
 // Write sends a document, prints which fields have changed, waits if asked to, and shows the stored resource.
 func (r Resource[T]) Write(ctx context.Context, c *client.Client, verb string, names []string, d Document, opts []client.Option, wait time.Duration) error {
 	method := http.MethodPut
-	switch verb {
-	case "update":
+	if verb == "update" {
 		method = http.MethodPatch
-	case "put":
-		r.Env.Out.Notef("note: put is deprecated; use paceline %[1]s create, paceline %[1]s update or paceline apply -f", r.Kind)
 	}
 	WarnOfCommands(r.Env.Out, r.Kind, strings.Join(names, "/"), d)
 

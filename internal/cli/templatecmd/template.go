@@ -95,7 +95,7 @@ func Command(env *command.Env) *cobra.Command {
 		"paceline template update web --link db=POSTGRES --unlink cache\n" +
 		"paceline template update web --check-host example.org --check-status 200-299,401\n" +
 		"paceline template update web --stop-signal QUIT --stop-timeout 1m")
-	return command.Noun("template", "Manage instance templates", create, update, r.Put(), templateGet(env), templateList(env), templateVersions(env), templateDiff(env), templateDelete(env))
+	return command.Noun("template", "Manage instance templates", create, update, templateGet(env), templateList(env), templateVersions(env), templateDiff(env), templateDelete(env))
 }
 
 // noteOutdatedGroups names each group that runs another version of a template, with the command that updates it.

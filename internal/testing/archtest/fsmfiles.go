@@ -13,7 +13,7 @@ var fsmTopics = []string{
 	"template", "artifact", "secret", "group", "set", "instance", "deploy", "rollout", "run", "cron", "volume", "autoscale",
 	"service", "certificate", "session",
 	"keyspace", "shard", "reshard", "store",
-	"bench", "deprecated", "doc", "export", "fuzz", // as in other packages
+	"bench", "doc", "export", "fuzz", // as in other packages
 }
 
 // checkFSMFileTopics reports each file of package fsm that is not named TOPIC.go or TOPIC_part.go.

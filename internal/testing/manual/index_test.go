@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
-
-	"github.com/pacelinehq/paceline/internal/text/handbook"
 )
 
 const (
@@ -47,8 +45,7 @@ func TestPlantedUnindexedPages(t *testing.T) {
 func unindexedPages(t *testing.T, repo fs.FS) []string {
 	var problems []string
 	for _, page := range filesOf(t, repo, ".md") {
-		name, isInManual := strings.CutPrefix(strings.TrimSuffix(page, ".md"), "docs/")
-		if !isInManual || page == pageIndex || handbook.Renamed[name] != "" {
+		if !strings.HasPrefix(page, "docs/") || page == pageIndex {
 			continue
 		}
 

@@ -18,9 +18,6 @@ import (
 // Index is the topic of the table of contents.
 const Index = "README"
 
-// Renamed has the present name of each page that a release has carried under another. The old file only serves links on the web.
-var Renamed = map[string]string{"app-shards": "durable-keys"}
-
 // A Book is a directory of Markdown pages.
 type Book struct {
 	pages    func() map[string]func() []Element // by name
@@ -41,9 +38,7 @@ func listPages(files fs.FS) map[string]func() []Element {
 		found, _ := fs.Glob(files, pattern) // the pattern is valid
 		for _, file := range found {
 			name := strings.TrimSuffix(file, ".md")
-			if Renamed[name] == "" {
-				pages[name] = sync.OnceValue(func() []Element { return parsePage(files, name) })
-			}
+			pages[name] = sync.OnceValue(func() []Element { return parsePage(files, name) })
 		}
 	}
 	return pages
@@ -79,7 +74,7 @@ func (b *Book) Read(topic string) (text Text, found bool) {
 func (b *Book) pageName(file string) (name string, found bool) {
 	file = strings.TrimSuffix(strings.TrimPrefix(file, "docs/"), ".md")
 	names := b.Names()
-	for _, wanted := range []string{file, Renamed[strings.ToLower(file)], path.Join("reference", file)} {
+	for _, wanted := range []string{file, path.Join("reference", file)} {
 		i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(name, wanted) })
 		if i >= 0 {
 			return names[i], true

@@ -78,10 +78,6 @@ type Config struct {
 	// SelfArgs are the arguments with which "@sample" runs this executable;
 	// "sample" by default.
 	SelfArgs []string
-	// SelfPath is what "@sample" runs instead of this executable; SelfArgs then has no default.
-	//
-	// Deprecated: Put the program into Allow, and name it in the template.
-	SelfPath string
 
 	// UID and GID run instances as another user, see [CanRunAs]; 0 keeps the
 	// node's own.
@@ -118,7 +114,7 @@ func (c Config) withDefaults() Config {
 	c.PortMax = cmp.Or(c.PortMax, 29999)
 	c.Tasks = cmp.Or(c.Tasks, defaultTasks)
 	c.LogFiles = cmp.Or(c.LogFiles, 3)
-	if c.SelfPath == "" && c.SelfArgs == nil {
+	if c.SelfArgs == nil {
 		c.SelfArgs = []string{"sample"}
 	}
 	c.LogBytes = cmp.Or(c.LogBytes, 10<<20)

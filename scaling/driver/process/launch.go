@@ -123,9 +123,6 @@ func (d *Driver) follow(i *instance) {
 
 // command resolves what to execute, and its argv.
 func (d *Driver) command(s driver.Spec) (file string, argv []string, err error) {
-	if s.Command == fsm.SampleCommand && d.cfg.SelfPath != "" {
-		return d.otherSample(s)
-	}
 	if s.Command == fsm.SampleCommand {
 		self, err := os.Executable()
 		if err != nil {
