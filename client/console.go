@@ -114,10 +114,6 @@ func runNotStarted(r *fsm.Run, failure error) *Problem {
 }
 
 func (c *Client) openConsole(ctx context.Context, p string, command []string, con Console) (ConsoleExit, error) {
-	if err := c.checkConsoleLevel(ctx, con); err != nil {
-		return ConsoleExit{}, err
-	}
-
 	conn, err := c.dialConsole(ctx, p)
 	if err != nil {
 		return ConsoleExit{}, err
@@ -138,22 +134,6 @@ func (c *Client) openConsole(ctx context.Context, p string, command []string, co
 		return ConsoleExit{}, consoleProblem(ctx, err)
 	}
 	return ConsoleExit(exit), nil
-}
-
-// checkConsoleLevel refuses a user or variables unless every node knows them. An older node would run the command without them.
-func (c *Client) checkConsoleLevel(ctx context.Context, con Console) error {
-	if con.User == "" && len(con.Environment) == 0 {
-		return nil
-	}
-
-	status, err := c.Cluster(ctx, WithConsistency(Strong))
-	if err != nil || status.FeatureLevel >= fsm.LevelStateful {
-		return err
-	}
-	return &Problem{
-		Title: "Console", Code: fsm.NotOffered, Hint: "upgrade every node first",
-		Detail: fmt.Sprintf("a command's own user and variables need feature level %d, but the cluster is at %d", fsm.LevelStateful, status.FeatureLevel),
-	}
 }
 
 func forwardSizes(ctx context.Context, from <-chan TerminalSize) <-chan console.Size {

@@ -2,9 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -54,20 +52,8 @@ type Deployment struct {
 // Deploy writes a group and the next version of its template atomically, creating both if needed, and returns
 // without waiting for the rollout. It accepts [WithReason], [ScaleOn], [WithChangeVolumes], and [IfRevision] or
 // [IfAbsent] for the group.
-//
-// A cluster that has nodes of a release without this call returns [fsm.NotOffered], and has written nothing.
 func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {
-	done, err := c.exchange[Deployment](ctx, http.MethodPost, path("groups", group, "deploy"), req, opts)
-
-	p, isProblem := errors.AsType[*Problem](err)
-	if isProblem && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "`) { // every release words it so
-		return nil, &Problem{
-			Title: "Not supported", Code: fsm.NotOffered, Status: p.Status, RequestID: p.RequestID, cause: p,
-			Detail: "the node's release cannot deploy in one call",
-			Hint:   "upgrade every node, or write the template and then the group",
-		}
-	}
-	return done, err
+	return c.exchange[Deployment](ctx, http.MethodPost, path("groups", group, "deploy"), req, opts)
 }
 
 // PlanDeploy returns what [Client.Deploy] would change, and changes nothing. It accepts [ScaleOn] and

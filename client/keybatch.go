@@ -40,7 +40,7 @@ type KeyBatchResult struct {
 	Problem *Problem `json:"problem,omitempty"`
 }
 
-// PutKeys writes a batch of keys. While a node runs an older version, the error has the code [fsm.NotOffered] or [fsm.NotFound].
+// PutKeys writes a batch of keys.
 func (c *Client) PutKeys(ctx context.Context, keyspace string, batch KeyBatch, opts ...Option) (*KeyBatchResult, error) {
 	return c.exchange[KeyBatchResult](ctx, http.MethodPost, path("keyspaces", keyspace, "import"), batch, append(opts, unkeyed))
 }

@@ -22,8 +22,7 @@ type ExportPage struct {
 	Problem *Problem `json:"problem,omitempty"`
 }
 
-// ExportKeys passes all keys with a prefix to take, shard by shard, each shard as it was at one moment. The error has
-// the code [fsm.NotOffered] while a node runs an older version.
+// ExportKeys passes all keys with a prefix to take, shard by shard, each shard as it was at one moment.
 func (c *Client) ExportKeys(ctx context.Context, keyspace, prefix string, take func(ExportedKey) error) error {
 	resp, err := c.send(ctx, newRequest(http.MethodGet, path("keyspaces", keyspace, "export"), []Option{WithFilter("prefix", prefix)}))
 	if err != nil {

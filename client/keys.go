@@ -32,9 +32,9 @@ type KeyValue struct {
 type Recovered struct {
 	// Shards is the number of recovered shards.
 	Shards int `json:"shards"`
-	// Empty is how many of them came back empty, because no reachable node had data for them. Older nodes omit it.
+	// Empty is how many of them came back empty, because no reachable node had data for them.
 	Empty *int `json:"empty,omitempty"`
-	// Lost is how many of the empty shards may have had keys. Of the others, a replica without keys has survived. Older nodes omit it.
+	// Lost is how many of the empty shards may have had keys. Of the others, a replica without keys has survived.
 	Lost *int `json:"lost,omitempty"`
 }
 

@@ -178,12 +178,7 @@ func (l *loader) sync(ctx context.Context) error {
 	defer cancel()
 
 	l.progress.report("syncing", client.BackupPart{Name: l.partOf(l.group)})
-	err := l.cfg.Volumes.Sync(ctx, l.node, l.group, l.volumes)
-	if errors.Is(err, errors.ErrUnsupported) {
-		l.note("run sync on that machine", "the volumes of group %s were not synced, because node %s runs an older release", l.group, l.node.Name)
-		return nil
-	}
-	return err
+	return l.cfg.Volumes.Sync(ctx, l.node, l.group, l.volumes)
 }
 
 // errUnconfirmed marks a load that may have been finished.

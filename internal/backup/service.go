@@ -46,7 +46,7 @@ type Consoles interface {
 // Volumes reaches the volumes of all nodes.
 type Volumes interface {
 	// Sync returns once a group's volumes would survive a power cut. It fails if their node has restarted since n was
-	// read, and with [errors.ErrUnsupported] if its release is too old.
+	// read.
 	Sync(ctx context.Context, n *fsm.Node, group, loadID string) error
 	// Volumes returns what the nodes that respond have on their disks.
 	Volumes(ctx context.Context) (found []client.NodeVolumes, silent []string)

@@ -67,18 +67,11 @@ func (m *mapKeys) PutMany(_ context.Context, _ string, puts []store.Put, conditi
 }
 
 // importServer returns a node's keys, and a function that runs a command with a file against that node.
-func importServer(t *testing.T, hasBatches bool) (*mapKeys, func(command string, file []byte) (int, string)) {
+func importServer(t *testing.T) (*mapKeys, func(command string, file []byte) (int, string)) {
 	cluster := httpapitest.New("n1")
-	if hasBatches {
-		cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
-	}
 	keys := &mapKeys{values: map[string]string{}}
-	var served httpapi.Keys = keys
-	if !hasBatches {
-		served = struct{ httpapi.Keys }{keys}
-	}
 
-	run := commandsAgainst(t, httpapi.Config{Keys: served, Cluster: cluster, Status: cluster.Status})
+	run := commandsAgainst(t, httpapi.Config{Keys: keys, Cluster: cluster, Status: cluster.Status})
 	if status, out := run("keyspace create orders", nil); status != 0 {
 		t.Fatal(out)
 	}
@@ -117,7 +110,7 @@ func commandsAgainst(t *testing.T, config httpapi.Config) func(command string, f
 	}
 }
 
-func TestImportWritesTheSameWithAndWithoutBatches(t *testing.T) {
+func TestImportWritesInBatchesAndRepeatsFailedKeys(t *testing.T) {
 	var file bytes.Buffer
 	want := map[string]string{}
 	add := func(key, value string) {
@@ -133,20 +126,18 @@ func TestImportWritesTheSameWithAndWithoutBatches(t *testing.T) {
 	}
 	add("twice", "3")
 
-	for _, hasBatches := range []bool{true, false} {
-		keys, run := importServer(t, hasBatches)
-		status, out := run("kv import orders", file.Bytes())
-		if status != 0 || keys.values["twice"] != "1" || !strings.Contains(out, "wrote 1103 keys to orders (2 already existed") {
-			t.Fatalf("batches %v: twice is %q: %s", hasBatches, keys.values["twice"], out)
-		}
-		if hasBatches && (keys.batches != 3 || keys.singles != 2) {
-			t.Errorf("%d batches and %d single writes", keys.batches, keys.singles)
-		}
+	keys, run := importServer(t)
+	status, out := run("kv import orders", file.Bytes())
+	if status != 0 || keys.values["twice"] != "1" || !strings.Contains(out, "wrote 1103 keys to orders (2 already existed") {
+		t.Fatalf("twice is %q: %s", keys.values["twice"], out)
+	}
+	if keys.batches != 3 || keys.singles != 2 {
+		t.Errorf("%d batches and %d single writes", keys.batches, keys.singles)
+	}
 
-		status, out = run("kv import orders --overwrite", file.Bytes())
-		if status != 0 || !maps.Equal(keys.values, want) || !strings.Contains(out, "2 duplicate keys") {
-			t.Errorf("batches %v: twice is %q: %s", hasBatches, keys.values["twice"], out)
-		}
+	status, out = run("kv import orders --overwrite", file.Bytes())
+	if status != 0 || !maps.Equal(keys.values, want) || !strings.Contains(out, "2 duplicate keys") {
+		t.Errorf("twice is %q: %s", keys.values["twice"], out)
 	}
 }
 
@@ -157,7 +148,7 @@ func TestImportOfAFileWithALateMistakeChangesNothing(t *testing.T) {
 	}
 	file.WriteString("{\"key\":\"k\xf6ln\",\"value\":\"v\"}\n")
 
-	keys, run := importServer(t, true)
+	keys, run := importServer(t)
 	status, out := run("kv import orders", file.Bytes())
 	if status != exit.Usage || len(keys.values) > 0 || !strings.Contains(out, "input:1501: the text is not UTF-8") {
 		t.Errorf("exit code %d, %d keys: %s", status, len(keys.values), out)
@@ -165,7 +156,7 @@ func TestImportOfAFileWithALateMistakeChangesNothing(t *testing.T) {
 }
 
 func TestImportsAreDecodedButValuesAreNot(t *testing.T) {
-	keys, run := importServer(t, true)
+	keys, run := importServer(t)
 	for _, form := range textfiletest.Forms(`{"key":"city","value":"Köln"}` + "\n") {
 		clear(keys.values)
 		_, out := run("kv import orders", form.Data)
@@ -182,7 +173,7 @@ func TestImportsAreDecodedButValuesAreNot(t *testing.T) {
 
 func TestImportReportsWhatHappened(t *testing.T) {
 	const first = `{"key":"a","value":"1"}` + "\n"
-	keys, run := importServer(t, true)
+	keys, run := importServer(t)
 	if status, out := run("keyspace create carts --replication multi", nil); status != 0 {
 		t.Fatal(out)
 	}

@@ -89,7 +89,7 @@ func (n *Node) serveRemotes() error {
 	r.consoles = remote.NewConsoles(n.cfg.Name, n.cluster, n.agent, n.reg)
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
-	r.output = remote.NewOutput(n.cluster, r.logs)
+	r.output = remote.NewOutput(n.cluster)
 	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 

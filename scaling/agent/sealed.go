@@ -41,7 +41,7 @@ func (a *Agent) saveSecrets(id string, rows []*fsm.Secret) {
 // secretsOf returns the secret values that an instance was launched with.
 func (a *Agent) secretsOf(ctx context.Context, id string) (values [][]byte, err error) {
 	rows, err := a.savedSecrets(id)
-	if errors.Is(err, errSecretsUnknown) && HasNoSecrets(a.cfg.Cluster.State(), id) {
+	if errors.Is(err, errSecretsUnknown) && hasNoSecrets(a.cfg.Cluster.State(), id) {
 		return nil, nil
 	}
 	if err != nil {
@@ -75,8 +75,8 @@ func (a *Agent) savedSecrets(id string) (rows []*fsm.Secret, err error) {
 	return rows, err
 }
 
-// HasNoSecrets reports whether a state proves that an instance or a run was given no secrets.
-func HasNoSecrets(s *fsm.State, id string) bool {
+// hasNoSecrets reports whether a state proves that an instance or a run was given no secrets.
+func hasNoSecrets(s *fsm.State, id string) bool {
 	row, err := s.InstanceOrRun(id)
 	if err != nil {
 		return false

@@ -15,7 +15,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func nodeDrain(env *command.Env) *cobra.Command {
@@ -101,9 +100,6 @@ func awaitDrain(ctx context.Context, out *output.Printer, c *client.Client, node
 		return st.Done || !st.Drained || slices.ContainsFunc(st.Pending, isBlocked)
 	}
 	err := await.Until(ctx, out, span, index, command.ReaderOf(c.DrainStatus, node), isOver, describeDrain)
-	if client.CodeOf(err) == fsm.NotFound && last.Node == "" { // a node of an earlier release lacks the route
-		return awaitEmpty(ctx, out, c, node, span, index)
-	}
 	if err != nil || last.Done {
 		return err
 	}
@@ -129,56 +125,6 @@ func describeDrain(st *client.DrainStatus) string {
 		return st.Pending[0].Message
 	}
 	return fmt.Sprintf("%s (and %d more to wait for)", st.Pending[0].Message, len(st.Pending)-1)
-}
-
-// awaitEmpty waits until a node has no instances and no runs. It replaces the drain's status, which earlier releases lack.
-func awaitEmpty(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
-	read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
-		return c.ListInstances(ctx, append(opts, client.WithFilter("node", node), client.WithLimit(command.MaxPage))...)
-	}
-	living := func(l *client.List[fsm.Instance]) (n int) {
-		for _, i := range l.Items {
-			if !i.State.Terminal() {
-				n++
-			}
-		}
-		return n
-	}
-	ctx, cancel := context.WithTimeout(ctx, span)
-	defer cancel()
-	err := await.Until(ctx, out, span, index, read,
-		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
-		func(l *client.List[fsm.Instance]) string {
-			return fmt.Sprintf("node %s still has %s", node, format.Count(living(l), "instance"))
-		})
-	if err != nil {
-		return err
-	}
-	return awaitRuns(ctx, out, c, node, span, index)
-}
-
-// awaitRuns waits for the end of the runs on a drained node. They cannot move, and it gets no new ones.
-func awaitRuns(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
-	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
-	describe := func(l *client.List[fsm.Run]) string {
-		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
-			return fmt.Sprintf("%s of group %s is still active on node %s", l.Items[k].Title(), l.Items[k].Group, node)
-		}
-		return ""
-	}
-	for g, err := range client.Pages(ctx, c.ListGroups, command.Strong) {
-		if err != nil {
-			return err
-		}
-		read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
-			return c.Runs(ctx, g.Name, append(opts, client.WithLimit(command.MaxPage))...)
-		}
-		err = await.Until(ctx, out, span, index, read, func(l *client.List[fsm.Run]) bool { return describe(l) == "" }, describe)
-		if command.IgnoreNotFound(err) != nil { // the group is gone, or the node is of an earlier release
-			return err
-		}
-	}
-	return nil
 }
 
 func nodeUndrain(env *command.Env) *cobra.Command {

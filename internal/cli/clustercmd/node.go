@@ -137,23 +137,7 @@ func nodeRemove(env *command.Env) *cobra.Command {
 func nodeLeave(env *command.Env) *cobra.Command {
 	cmd := env.Verb("leave NAME", "Make a running node leave the cluster gracefully", "paceline node drain n3 --wait\npaceline node leave n3", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			n, err := c.GetNode(ctx, args[0])
-			if err != nil {
-				return err
-			}
-
-			// Older nodes do not forward this request, so the leaving node's endpoint is tried first, if the client has it.
-			target := c
-			ownEndpoint := slices.IndexFunc(c.Endpoints(), func(e string) bool { return command.HostOf(e) == n.API })
-			if ownEndpoint >= 0 {
-				target, err = env.Cluster.ConnectTo(slices.Concat(c.Endpoints()[ownEndpoint:], c.Endpoints()[:ownEndpoint])...)
-				if err != nil {
-					return err
-				}
-				defer target.Close()
-			}
-
-			if err := target.LeaveNode(ctx, args[0]); err != nil {
+			if err := c.LeaveNode(ctx, args[0]); err != nil {
 				return err
 			}
 			return env.Out.Say("node %s has left the cluster", args[0])

@@ -209,12 +209,12 @@ func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Co
 	if !templateflags.NeedsBase(cmd, d.template) && !templateflags.ChangesFiles(cmd) {
 		return nil
 	}
-	change, err := d.readTemplate(ctx)
+	running, err := d.runningTemplate(ctx)
 	if err != nil {
 		return err
 	}
 
-	base := cmp.Or(change.Base, &fsm.Template{})
+	base := cmp.Or(running, &fsm.Template{})
 	templateflags.WarnOfDroppedHandles(d.out, cmd, base)
 	if err := templateflags.MergeLinks(d.out, cmd, base, d.template); err != nil {
 		return err
@@ -234,6 +234,17 @@ func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Co
 	return err
 }
 
+// runningTemplate returns the version that the group runs. For a new group, it returns the latest version of the template with
+// the group's name, or nil.
+func (d *deployment) runningTemplate(ctx context.Context) (*fsm.Template, error) {
+	if d.before != nil {
+		return d.c.GetTemplateVersion(ctx, d.before.Template, d.before.Version, command.Strong)
+	}
+
+	latest, err := d.c.GetTemplate(ctx, d.name, command.Strong)
+	return latest, command.IgnoreNotFound(err)
+}
+
 // checkProgram refuses a first deploy that names no program and has no template to take one from.
 func (d *deployment) checkProgram(ctx context.Context) error {
 	if deploy.NamesProgram(d.template) {
@@ -250,9 +261,6 @@ func (d *deployment) checkProgram(ctx context.Context) error {
 // write sends the deploy, prints its notes and changes, and returns the group with the version and the rollout to follow.
 func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Group, error) {
 	done, err := d.c.Deploy(ctx, d.name, client.DeployRequest{Template: d.template, Group: d.group}, opts...)
-	if client.CodeOf(err) == fsm.NotOffered { // an older cluster, which has written nothing
-		return d.writeSeparately(ctx, opts)
-	}
 	if err != nil {
 		return nil, err
 	}

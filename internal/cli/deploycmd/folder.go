@@ -181,8 +181,7 @@ func (d *deployment) readRunning(ctx context.Context) (_ *fsm.Template, err erro
 		return nil, err
 	}
 
-	change, err := d.readTemplate(ctx)
-	return change.Base, err
+	return d.runningTemplate(ctx)
 }
 
 func isDirectory(path string) bool {

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
@@ -30,9 +29,6 @@ func biggestKeys(ctx context.Context, cmd *cobra.Command, c *client.Client, grou
 	}
 
 	err := r.read(ctx, client.WithFilter("empty", "true"))
-	if code := client.CodeOf(err); code == fsm.NotOffered || code == fsm.Invalid { // below feature level 16, or at a node of 0.7.0
-		err = nil
-	}
 	return &client.List[client.DurableKey]{Items: r.biggest}, err
 }
 

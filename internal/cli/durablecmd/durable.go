@@ -2,7 +2,6 @@
 package durablecmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -88,8 +86,7 @@ func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 		return out.Stamp(a.At) + ", being delivered"
 	}
 
-	last := cmp.Or(a.LastError, durablekeys.DescribeFailure(a.LastStatus)) // nodes of 0.6.0 send only the status
-	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), last, out.Relative(a.NextTry))
+	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), a.LastError, out.Relative(a.NextTry))
 }
 
 func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string {

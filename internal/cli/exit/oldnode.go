@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 )
 
-// UpgradeHint is the hint for a request that a node is too old for.
-const UpgradeHint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
+// upgradeHint is the hint for a request that a node is too old for.
+const upgradeHint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
 
 var (
 	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+": does not exist`)
@@ -30,21 +30,21 @@ func ExplainOldNode(cmd *cobra.Command, err error) {
 	if !is || cmd.Name() == "api" { // its user writes the request, so the API's wording fits
 		return
 	}
-	if IsUnknownPath(p) {
-		p.Hint = UpgradeHint
+	if isUnknownPath(p) {
+		p.Hint = upgradeHint
 	}
 
 	for k, x := range p.Errors {
 		isNewField := strings.HasPrefix(x.Message, "is not a known field") && (isSetByFlag(cmd, x.Field) || IsFieldOfKind(kindOf(cmd, p), x.Field))
 		if isNewField || strings.HasPrefix(x.Message, "is not a known parameter") {
 			p.Errors[k].Message = "is not supported by the node's version"
-			p.Hint = UpgradeHint
+			p.Hint = upgradeHint
 		}
 	}
 }
 
-// IsUnknownPath reports whether a node has responded that its API lacks the request's path.
-func IsUnknownPath(p *client.Problem) bool {
+// isUnknownPath reports whether a node has responded that its API lacks the request's path.
+func isUnknownPath(p *client.Problem) bool {
 	return p.Code == fsm.NotFound && unknownPathText.MatchString(p.Detail)
 }
 

@@ -105,8 +105,7 @@ func showGroup(ctx context.Context, out *output.Printer, c *client.Client, g *fs
 	}
 
 	m, err := c.GetMaintenance(ctx, g.Name)
-	switch client.CodeOf(err) {
-	case fsm.NotFound, fsm.NotOffered: // no maintenance, or a node that predates it
+	if client.CodeOf(err) == fsm.NotFound {
 		return output.Show(out, v, g)
 	}
 	if err != nil {

@@ -341,18 +341,13 @@ func keyspaceRecover(env *command.Env) *cobra.Command {
 var lostKeysAdvice = output.WithDocsCommand(". Restoring a backup deletes the surviving keys, so first read " +
 	"docs/troubleshooting.md#restore-lost-keys")
 
-// emptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty. Older nodes
-// report fewer counts.
+// emptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty.
 func emptyShardsNote(r *client.Recovered) string {
 	switch {
-	case r.Shards == 0:
+	case r.Shards == 0 || r.Empty == nil || r.Lost == nil:
 		return ""
-	case r.Empty == nil:
-		return "; any shard without a surviving replica came back EMPTY" + lostKeysAdvice
 	case *r.Empty == 0:
 		return "; none came back empty"
-	case r.Lost == nil:
-		return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node%s", *r.Empty, lostKeysAdvice)
 	}
 
 	note := ""

@@ -25,9 +25,8 @@ func TestUsageNamesWhatIsOnDiskOnly(t *testing.T) {
 }
 
 func TestRecoveryWithLossPointsToTheProcedure(t *testing.T) {
-	none, some := 0, 2
-	for empty, isLoss := range map[*int]bool{nil: true, &none: false, &some: true} {
-		got := keyspacecmd.EmptyShardsNote(&client.Recovered{Shards: 4, Empty: empty})
+	for lost, isLoss := range map[int]bool{0: false, 2: true} {
+		got := keyspacecmd.EmptyShardsNote(&client.Recovered{Shards: 4, Empty: &lost, Lost: &lost})
 		if strings.Contains(got, "#restore-lost-keys") != isLoss {
 			t.Errorf("the note is %q", got)
 		}

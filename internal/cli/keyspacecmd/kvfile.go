@@ -5,13 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"io"
 	"os"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -210,7 +207,7 @@ func kvExport(env *command.Env) *cobra.Command {
 		func(ctx context.Context, c *client.Client, args []string) error {
 			out := bufio.NewWriter(env.Out.DataOut())
 			x := exporter{client: c, keyspace: args[0], prefix: prefix, lines: json.NewEncoder(out)}
-			return errors.Join(x.run(ctx, env.Out.Stderr), out.Flush())
+			return errors.Join(x.run(ctx), out.Flush())
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only export keys with this prefix")
 	return env.Complete(cmd, keyspaceNames)
@@ -221,7 +218,7 @@ type exporter struct {
 	client           *client.Client
 	keyspace, prefix string
 	lines            *json.Encoder
-	keys, skipped    int
+	keys             int
 }
 
 func (x *exporter) write(v client.ExportedKey) error {
@@ -229,58 +226,14 @@ func (x *exporter) write(v client.ExportedKey) error {
 	return x.lines.Encode(v)
 }
 
-// run writes all keys between the first and the last line of an export. On an older cluster, it falls back on listing them.
-func (x *exporter) run(ctx context.Context, warnings io.Writer) error {
+// run writes all keys between the first and the last line of an export.
+func (x *exporter) run(ctx context.Context) error {
 	if err := x.lines.Encode(exportMark{Export: exportBegin}); err != nil {
 		return err
 	}
 
-	err := x.client.ExportKeys(ctx, x.keyspace, x.prefix, x.write)
-	code := client.CodeOf(err)
-	if x.keys == 0 && (code == fsm.NotOffered || code == fsm.NotFound) { // an older node does not know the path
-		err = x.list(ctx)
-		if err == nil {
-			_, _ = fmt.Fprintln(warnings, "note: until every node is upgraded, an export does not take each shard at one moment")
-		}
-	}
-	if err != nil {
+	if err := x.client.ExportKeys(ctx, x.keyspace, x.prefix, x.write); err != nil {
 		return err
 	}
-
-	if err := x.lines.Encode(exportMark{exportEnd, x.keys}); err != nil {
-		return err
-	}
-	if x.skipped > 0 {
-		return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", format.Count(x.skipped, "key"))
-	}
-	return nil
-}
-
-// list exports page by page, as older clusters allow.
-func (x *exporter) list(ctx context.Context) error {
-	read := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
-		return x.client.ListKeys(ctx, x.keyspace, x.prefix, opts...)
-	}
-
-	for v, err := range client.Pages(ctx, read, client.WithLimit(command.MaxPage)) {
-		if err != nil {
-			return err
-		}
-
-		item := client.ExportedKey{KeyValue: v}
-		if v.KeyBase64 != "" {
-			item.Key = ""
-			item.BinaryKey = []byte(exactKey(&v))
-		}
-		if strings.ContainsRune(item.Key, utf8.RuneError) { // an older node garbles a binary key, which then cannot be found
-			if _, _, err := x.client.GetKey(ctx, x.keyspace, v.Key); client.CodeOf(err) == fsm.NotFound {
-				x.skipped++
-				continue
-			}
-		}
-		if err := x.write(item); err != nil {
-			return err
-		}
-	}
-	return nil
+	return x.lines.Encode(exportMark{exportEnd, x.keys})
 }

@@ -44,7 +44,6 @@ type importer struct {
 	pending      []kvfile.Entry
 	places       map[string]int // of the keys in pending
 	pendingBytes int
-	lacksBatches bool // the cluster runs an older version
 
 	duplicates duplicateKeys
 	shortened  int // keys that expire later than a duration can say
@@ -146,20 +145,17 @@ type singleWrite struct {
 	mayBeWritten bool // by an earlier attempt
 }
 
-func singleWrites(entries []kvfile.Entry, mayBeWritten bool) []singleWrite {
+// uncertainWrites returns the writes of a batch whose outcome is unknown.
+func uncertainWrites(entries []kvfile.Entry) []singleWrite {
 	writes := make([]singleWrite, len(entries))
 	for k, e := range entries {
-		writes[k] = singleWrite{e, mayBeWritten}
+		writes[k] = singleWrite{Entry: e, mayBeWritten: true}
 	}
 	return writes
 }
 
 // writeBatch writes entries in one request, and returns the entries that must be written again one by one.
 func (m *importer) writeBatch(ctx context.Context, entries []kvfile.Entry) (failed []singleWrite) {
-	if m.lacksBatches {
-		return singleWrites(entries, false)
-	}
-
 	var sent []kvfile.Entry
 	batch := client.KeyBatch{Overwrite: m.overwrite}
 	encode := base64.StdEncoding.EncodeToString
@@ -175,9 +171,7 @@ func (m *importer) writeBatch(ctx context.Context, entries []kvfile.Entry) (fail
 
 	result, err := m.client.PutKeys(ctx, m.keyspace, batch)
 	if err != nil {
-		code := client.CodeOf(err)
-		m.lacksBatches = code == fsm.NotFound || code == fsm.NotOffered
-		return singleWrites(sent, !m.lacksBatches)
+		return uncertainWrites(sent)
 	}
 
 	m.written.Add(int64(result.Written))

@@ -66,9 +66,9 @@ func keyspaceReshard(env *command.Env) *cobra.Command {
 				return err
 			}
 			if o.dryRun {
-				return req.explain(cmd, previewReshard(ctx, env.Out, c, req))
+				return req.origin.Locate(cmd, previewReshard(ctx, env.Out, c, req))
 			}
-			return req.explain(cmd, runReshard(ctx, env, c, req, o))
+			return req.origin.Locate(cmd, runReshard(ctx, env, c, req, o))
 		})
 	cmd.Long = reshardHelp
 

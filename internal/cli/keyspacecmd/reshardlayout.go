@@ -3,7 +3,6 @@ package keyspacecmd
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -247,20 +246,4 @@ func (r *layoutRequest) warningsFor(k *fsm.Keyspace) []string {
 		return nil
 	}
 	return k.WithLayout(to).Warnings()
-}
-
-// explain adds FILE:LINE to a node's error, or rewords it if the node is too old for the layout.
-func (r *layoutRequest) explain(cmd *cobra.Command, err error) error {
-	p, is := errors.AsType[*client.Problem](err)
-	if !is {
-		return err
-	}
-
-	lacksLayoutField := slices.ContainsFunc(p.Errors, func(x fsm.FieldError) bool {
-		return strings.HasPrefix(x.Message, "is not a known field") && exit.IsFieldOfKind(fsm.KindKeyspace, x.Field)
-	})
-	if lacksLayoutField || exit.IsUnknownPath(p) {
-		return fsm.Errorf(fsm.NotOffered, "keyspace", r.keyspace, "can only be given more hash shards by this node's version, without a dry run").WithHint(exit.UpgradeHint)
-	}
-	return r.origin.Locate(cmd, err)
 }

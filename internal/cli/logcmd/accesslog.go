@@ -78,7 +78,7 @@ func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o c
 	if err := l.printNew(ctx, c, group, most); err != nil {
 		return err
 	}
-	l.explainSilence(ctx, c, g)
+	l.explainSilence(g)
 
 	for o.Follow && async.Sleep(ctx, logs.Poll) {
 		err := l.printNew(ctx, c, group, maxAccessRecords)
@@ -94,24 +94,16 @@ func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o c
 }
 
 // explainSilence notes why a group has no records, or gets no new ones.
-func (l *accessLog) explainSilence(ctx context.Context, c *client.Client, g *fsm.Group) {
+func (l *accessLog) explainSilence(g *fsm.Group) {
 	switch {
 	case g.Service != nil && g.Service.AccessLog != nil && !*g.Service.AccessLog:
 		l.out.NoteLines("-- group %s keeps no access log; to turn it on: paceline group update %[1]s --access-log", g.Name)
 	case !g.Service.LogsRequests():
 		l.out.NoteLines("-- group %s has no HTTP service, so it gets no requests to log", g.Name)
 	case len(l.shown) > 0:
-	case isBelowLevel(ctx, c, fsm.LevelSafeguards):
-		l.out.NoteLines("-- requests are logged once every node is upgraded to feature level %d", fsm.LevelSafeguards)
 	default:
 		l.out.NoteLines("-- no requests found")
 	}
-}
-
-// isBelowLevel reports whether the cluster is known to be below a feature level.
-func isBelowLevel(ctx context.Context, c *client.Client, level int) bool {
-	cluster, err := c.Cluster(ctx)
-	return err == nil && cluster.FeatureLevel < level
 }
 
 // printNew prints the newest records that it has not printed yet, oldest first.

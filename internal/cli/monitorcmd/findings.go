@@ -61,9 +61,7 @@ func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 		}
 
 		_, _ = output.Printf(b, "%s %s%s\n%shint: %s\n", mark, p.Message, since, indent, output.WithDocsCommand(p.Hint))
-		if p.Code != "" { // nodes of earlier releases send none
-			_, _ = output.Printf(b, "%scode: %s\n", indent, p.Code)
-		}
+		_, _ = output.Printf(b, "%scode: %s\n", indent, p.Code)
 	}
 	writeFaults := func(mark string, faults []*fault) {
 		for _, f := range faults {

@@ -20,7 +20,7 @@ func TestCauseAndEffectsAreOneProblem(t *testing.T) {
 			finding("requests_failing", "web", db), finding("requests_failing", "api", n3), finding("crash_loop", "db", none),
 			finding("too_few_healthy", "orphan", client.ProblemRef{Code: "not_listed"}),
 		},
-		Warnings: []client.StatusProblem{finding("", "an old node", none), finding("node_flapping", "n3", none), finding("group_degraded", "web", db)},
+		Warnings: []client.StatusProblem{finding("disk_low", "n2", none), finding("node_flapping", "n3", none), finding("group_degraded", "web", db)},
 	}, "")
 
 	const want = `3 problems, 1 warning
@@ -43,8 +43,9 @@ func TestCauseAndEffectsAreOneProblem(t *testing.T) {
 ! about orphan
   hint: repair it
   code: too_few_healthy
-warning: about an old node
+warning: about n2
   hint: repair it
+  code: disk_low
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &b, want)

@@ -40,7 +40,7 @@ func SecretCommand(env *command.Env) *cobra.Command {
 }
 
 // secretCondition returns the precondition of create or update. It also checks the precondition itself, so that the command fails
-// before the user types a value, and because nodes of earlier releases ignore it.
+// before the user types a value.
 func secretCondition(ctx context.Context, out *output.Printer, c *client.Client, verb, name string) ([]client.Option, error) {
 	if verb == "set" {
 		return nil, nil

@@ -2,7 +2,6 @@ package trafficcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -226,9 +225,6 @@ func CheckAppliedCertificates(ctx context.Context, out *output.Printer, c *clien
 
 	var certs []client.Certificate
 	for cert, err := range client.Pages(ctx, c.ListCertificates, command.Strong, client.WithLimit(command.MaxPage)) {
-		if p, is := errors.AsType[*client.Problem](err); is && exit.IsUnknownPath(p) { // an earlier release has no HTTPS
-			return nil
-		}
 		if err != nil {
 			return err
 		}

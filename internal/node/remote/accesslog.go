@@ -39,9 +39,6 @@ func (a *AccessLogs) AccessLog(ctx context.Context, g *fsm.Group, q client.Acces
 	for _, records := range responses {
 		all = append(all, records...)
 	}
-	if q.TraceID != "" { // a node of release 0.7.0 ignores that filter
-		all = slices.DeleteFunc(all, func(r client.AccessRecord) bool { return r.TraceID != q.TraceID })
-	}
 	slices.SortFunc(all, func(x, y client.AccessRecord) int { return cmp.Or(y.Time.Compare(x.Time), cmp.Compare(x.Node, y.Node)) })
 	return &client.AccessLog{Items: all[:min(len(all), q.Limit)], Missing: appendMissing(nil, a.cluster.State(), responses)}, nil
 }

@@ -1,8 +1,6 @@
 package remote
 
 import (
-	"errors"
-
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
@@ -14,12 +12,6 @@ type Handler = rpc.Handler
 type Cluster interface {
 	rpc.Cluster
 	rpc.Server
-}
-
-// isUnknownCall reports whether a node has refused a call that it does not serve. The wording differs between releases.
-func isUnknownCall(err error) bool {
-	refusal, ok := errors.AsType[*fsm.Error](err)
-	return ok && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable
 }
 
 // appendMissing appends the names of the nodes that have no entry in responses.

@@ -37,10 +37,7 @@ func (c *Checks) Serve(log CheckLog) {
 // Of returns the checks of an instance, newest first.
 func (c *Checks) Of(ctx context.Context, i *fsm.Instance) ([]client.CheckResult, error) {
 	list, err := callChecks.Ask(ctx, c.cluster.Call, i.Node, rpc.Text(i.ID))
-	switch {
-	case isUnknownCall(err):
-		return nil, fsm.Errorf(fsm.Conflict, "node", i.Node, "runs a version that does not record health check history").WithHint("upgrade the node")
-	case err != nil:
+	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "instance", i.ID, "cannot fetch health checks from node %s: %v", i.Node, err)
 	}
 	return list, nil

@@ -53,18 +53,5 @@ func isOnStoppingNode(s *fsm.State, i *fsm.Instance) bool {
 // Busy returns, by node, the instances that its proxy still uses. A node that does not respond is left out,
 // and the agent decides how long to wait for it.
 func (f *InFlight) Busy(ctx context.Context, instances []string) map[string][]string {
-	return callInFlight.Gather(ctx, idleIfOlder{f.cluster}, instances)
-}
-
-// idleIfOlder responds with an empty list for nodes of a release without the call. They can never tell, so
-// waiting for them would only slow down every stop during an upgrade.
-type idleIfOlder struct{ Cluster }
-
-// Call implements [Cluster].
-func (c idleIfOlder) Call(ctx context.Context, node, method string, request []byte) ([]byte, error) {
-	response, err := c.Cluster.Call(ctx, node, method, request)
-	if isUnknownCall(err) {
-		return []byte("[]"), nil
-	}
-	return response, err
+	return callInFlight.Gather(ctx, f.cluster, instances)
 }

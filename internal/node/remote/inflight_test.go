@@ -47,9 +47,6 @@ func TestInFlight(t *testing.T) {
 	remote.NewInFlight(w).Serve(nil)
 	want("a node without one", map[string][]string{"n2": {}})
 
-	fails(fsm.Errorf(fsm.Unavailable, "method", "in-flight", "is not known to this node"))
-	want("an earlier release", map[string][]string{"n2": {}})
-
 	fails(fsm.Errorf(fsm.Unavailable, "node", "n2", "is unreachable"))
 	want("an unreachable node", map[string][]string{})
 }

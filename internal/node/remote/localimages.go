@@ -56,10 +56,10 @@ func (i *Images) lookUp(ctx context.Context, nodes []string, image string, needs
 	})
 }
 
-// lookUpAt asks one node. A node whose flags forbid the image, or whose release lacks the call, counts as not having it.
+// lookUpAt asks one node. A node whose flags forbid the image counts as not having it.
 func (i *Images) lookUpAt(ctx context.Context, node, image string) (docker.Stored, error) {
 	found, err := callImageLookup.Ask(ctx, i.cluster.Call, node, image)
-	if fsm.KindOf(err) == fsm.Forbidden || isUnknownCall(err) {
+	if fsm.KindOf(err) == fsm.Forbidden {
 		return docker.Stored{}, nil
 	}
 	return found, err

@@ -18,10 +18,10 @@ func (l *Losses) Serve(acknowledge func() (int, error)) {
 	callAcknowledge.Serve(l.cluster, func(context.Context, rpc.None) (int, error) { return acknowledge() })
 }
 
-// Acknowledge returns how many losses of a node it has acknowledged. Releases up to 0.5.0 report none.
+// Acknowledge returns how many losses of a node it has acknowledged.
 func (l *Losses) Acknowledge(ctx context.Context, node string) (int, error) {
 	count, err := callAcknowledge.Ask(ctx, l.cluster.Call, node, rpc.None{})
-	if err != nil && !isUnknownCall(err) {
+	if err != nil {
 		return 0, fsm.Errorf(fsm.Unavailable, "node", node, "did not record the acknowledgement: %v", err).
 			WithHint("check that the node runs, and that its data directory is writable")
 	}

@@ -38,10 +38,7 @@ func (m *Metrics) Serve(own prometheus.Gatherer) {
 // Of returns the metrics of a node.
 func (m *Metrics) Of(ctx context.Context, node string) ([]byte, error) {
 	page, err := callMetrics.Ask(ctx, m.cluster.Call, node, rpc.None{})
-	switch {
-	case isUnknownCall(err):
-		return nil, fsm.Errorf(fsm.Conflict, "node", node, "runs a version that serves its metrics only at its own /metrics").WithHint("upgrade the node")
-	case err != nil:
+	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "node", node, "did not send its metrics: %v", err)
 	}
 	return page, nil

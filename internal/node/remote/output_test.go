@@ -16,26 +16,6 @@ func (local) Output(context.Context, string) (agent.Output, error) {
 	return agent.Output{Lines: []string{"masked"}}, nil
 }
 
-func TestOutputFromAnEarlierRelease(t *testing.T) {
-	w := newWire()
-	w.handlers["output"] = func(context.Context, []byte) ([]byte, error) {
-		return nil, fsm.Errorf(fsm.Unavailable, "method", "output", "is not served")
-	}
-	output := remote.NewOutput(w, remote.NewLogs("n1", w, nil))
-
-	instance, _ := w.state.Instances.Get("web-1")
-	out, err := output.Of(t.Context(), instance)
-	if err != nil || !slices.Equal(out.Lines, []string{"hi"}) {
-		t.Errorf("without secrets: %+v, %v", out, err)
-	}
-
-	w.state = fsm.NewState() // it does not prove that there are no secrets
-	out, err = output.Of(t.Context(), instance)
-	if err != nil || len(out.Lines) > 0 || out.Withheld == "" {
-		t.Errorf("with unknown secrets: %+v, %v", out, err)
-	}
-}
-
 // behind is a node whose own state lacks what the cluster has committed.
 type behind struct {
 	*wire

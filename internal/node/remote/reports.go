@@ -192,7 +192,7 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 	}
 
 	asked, sent := time.Now(), r.wall()
-	report, err := r.ask(ctx, node, q)
+	report, err := callReport.Ask(ctx, r.cluster.Call, node, q)
 	report.CompareClock(sent, r.wall())
 	report.At = r.cluster.Now()
 	report.Took = time.Since(asked)
@@ -205,19 +205,4 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 		return
 	}
 	r.reports[node] = report
-}
-
-// ask fetches a node's report. Nodes of earlier releases have none, so it falls back on their traffic history.
-func (r *Reports) ask(ctx context.Context, node string, q reportRequest) (diagnosis.Report, error) {
-	report, err := callReport.Ask(ctx, r.cluster.Call, node, q)
-	if err == nil || ctx.Err() != nil {
-		return report, err
-	}
-
-	steps, err := callTraffic.Ask(ctx, r.cluster.Call, node, q.After)
-	report = diagnosis.Report{}
-	for _, step := range steps {
-		report.Samples = append(report.Samples, sampleOf(step))
-	}
-	return report, err
 }

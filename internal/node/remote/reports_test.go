@@ -2,7 +2,6 @@ package remote_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -15,10 +14,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
-	"github.com/pacelinehq/paceline/routing/history"
 )
 
-// peers is the cluster of n1, with a current node, one of an earlier release, and a frozen one.
+// peers is the cluster of n1, with a node that responds and a frozen one.
 type peers struct {
 	state *fsm.State
 	serve remote.Handler
@@ -33,14 +31,9 @@ func (p *peers) Alive(string) (alive, known bool)  { return true, true }
 func (p *peers) Handle(_ string, h remote.Handler) { p.serve = h }
 
 func (p *peers) Call(ctx context.Context, node, method string, request []byte) ([]byte, error) {
-	switch {
-	case node == "frozen":
+	if node == "frozen" {
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case node == "old" && method == "traffic":
-		return fmt.Appendf(nil, `[{"n":%d,"g":{"web":{"r":9,"e":4}}}]`, history.StepAt(time.Now())), nil
-	case node == "old":
-		return nil, errors.New("unknown method")
 	}
 
 	response, err := p.serve(ctx, request)
@@ -54,7 +47,7 @@ func (p *peers) Call(ctx context.Context, node, method string, request []byte) (
 func TestReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fsmtest.New()
-		for _, name := range []string{"n1", "current", "old", "frozen"} {
+		for _, name := range []string{"n1", "current", "frozen"} {
 			c.Node(fsm.Node{Name: name})
 		}
 
@@ -88,7 +81,7 @@ func TestReports(t *testing.T) {
 
 		async.Sleep(t.Context(), diagnosis.Step)
 		got := recent(0)
-		if len(got) != 3 || len(got["current"].Samples) != 2 || len(got["old"].Samples) != 2 || got["old"].Samples[1].Groups["web"].Errors != 4 {
+		if len(got) != 2 || len(got["current"].Samples) != 2 {
 			t.Errorf("got %+v", got)
 		}
 

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
@@ -45,11 +44,8 @@ func (v *Volumes) ServeSync(sync func(group, loadID string, incarnation uint64) 
 	})
 }
 
-// Sync has a node sync the volumes of a group. The error is [errors.ErrUnsupported] if its release cannot.
+// Sync has a node sync the volumes of a group.
 func (v *Volumes) Sync(ctx context.Context, n *fsm.Node, group, loadID string) error {
 	_, err := callSyncVolumes.Ask(ctx, v.cluster.Call, n.Name, syncRequest{Group: group, LoadID: loadID, Incarnation: n.Incarnation})
-	if isUnknownCall(err) {
-		return errors.ErrUnsupported
-	}
 	return err
 }

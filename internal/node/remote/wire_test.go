@@ -125,7 +125,7 @@ func newWire() *wire {
 	remote.NewImages(w).Serve(local{}, local{})
 	remote.NewImages(w).ServeVolumes(func(context.Context, string, string) ([]string, error) { return []string{"/data"}, nil })
 	remote.NewLogs("n2", w, local{}).Serve()
-	remote.NewOutput(w, nil).Serve(local{})
+	remote.NewOutput(w).Serve(local{})
 	remote.NewPorts(w).Serve(local{}, local{})
 	remote.NewRedisAddresses("n2", w, func() string { return "192.0.2.2:7706" }).Serve()
 	remote.NewSamples(w).Serve(func(time.Time) []scaling.MetricSample {
@@ -163,7 +163,7 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewImages(w).ResolvePrivateImage(ctx, "shop:1", &fsm.Secret{Name: "login", Key: "k", Sealed: []byte("x")})
 	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
 	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ReportPort{Node: "n2", Port: 7700, Problem: "in use"})
-	_, _ = remote.NewOutput(w, nil).Of(ctx, instance)
+	_, _ = remote.NewOutput(w).Of(ctx, instance)
 	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ApplyDescriptions{
 		Templates: []fsm.PutTemplate{{Template: fsm.Template{Name: "pay", Networking: &fsm.Networking{Port: 7700}}}},
 		Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: "pay", Template: "pay"}}},
