@@ -37,18 +37,12 @@ type Backups = backupapi.Backups
 // Consoles reaches the nodes that run the commands of consoles.
 type Consoles = instanceapi.Consoles
 
-// HealthCheckInspector is an [ImageInspector] that can also find an image's HEALTHCHECK.
-type HealthCheckInspector = templateapi.HealthCheckInspector
-
 // Heartbeats takes what instances say about their own health, on whatever node
 // they run.
 type Heartbeats = instanceapi.Heartbeats
 
 // History is the past load and cost of groups, as this node has it on its disk.
 type History = scalingapi.History
-
-// ImageInspector is an [Images] that can look into images.
-type ImageInspector = templateapi.ImageInspector
 
 // Images knows what the tags of container images stand for.
 type Images = templateapi.Images
@@ -79,9 +73,6 @@ type MetricsSink = scalingapi.MetricsSink
 
 // Notifiers makes the requests of notifiers. No result contains any part of a URL.
 type Notifiers = notifierapi.Notifiers
-
-// PrivateImages is an [Images] that can log in to registries.
-type PrivateImages = templateapi.PrivateImages
 
 // Secrets seals and opens the values of secrets.
 type Secrets = secretapi.Secrets

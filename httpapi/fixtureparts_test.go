@@ -14,7 +14,6 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/audit"
-	shardstore "github.com/pacelinehq/paceline/sharding/store"
 )
 
 // withAllParts gives a server every part of a node. The history and the audit trail are the real ones.
@@ -116,29 +115,13 @@ type recoverableSecrets struct{ unsealed }
 
 func (recoverableSecrets) NewRecoveryKey(context.Context, bool) (string, error) { return "key", nil }
 
-// bulkyKeys add export and import to [httpapitest.Keys].
+// bulkyKeys give each keyspace a shard to export.
 type bulkyKeys struct{ httpapitest.Keys }
 
 func (k bulkyKeys) Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error) {
 	row, err := k.Keys.Keyspace(ctx, name)
 	row.Shards = 1
 	return row, err
-}
-
-func (bulkyKeys) ReadShard(_ context.Context, _ *fsm.Keyspace, _ int, _ string, take func([]*shardstore.Entry) error) error {
-	return take([]*shardstore.Entry{{Key: "alice", Value: "42", Number: 7}})
-}
-
-func (k bulkyKeys) PutBinary(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (shardstore.Value, error) {
-	return k.Put(ctx, keyspace, key, value, ttl, condition)
-}
-
-func (k bulkyKeys) PutMany(ctx context.Context, keyspace string, puts []shardstore.Put, condition *uint64) []error {
-	errs := make([]error, len(puts))
-	for n, p := range puts {
-		_, errs[n] = k.Put(ctx, keyspace, p.Key, []byte(p.Value), p.TTL, condition)
-	}
-	return errs
 }
 
 // emptyBackups save a few bytes, and restore nothing.

@@ -18,6 +18,16 @@ func (r *registry) ResolveImage(_ context.Context, image string) (string, error)
 	return image + "@sha256:" + strings.Repeat(r.digest, 64), nil
 }
 
+func (r *registry) ResolvePrivateImage(ctx context.Context, image string, _ *fsm.Secret) (string, error) {
+	return r.ResolveImage(ctx, image)
+}
+
+func (*registry) ImageVolumes(context.Context, string, *fsm.Template) ([]string, bool) {
+	return nil, false
+}
+
+func (*registry) ImageHasHealthCheck(context.Context, string, *fsm.Template) bool { return false }
+
 func TestImageTagsAreStoredAsDigests(t *testing.T) {
 	r := &registry{}
 	a := newAPI(t, func(c *httpapi.Config) { c.Images = r })

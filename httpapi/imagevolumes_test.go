@@ -13,7 +13,10 @@ import (
 )
 
 // pulledImage is the one image of a cluster; it is nil until a node has pulled it.
-type pulledImage struct{ volumes []string }
+type pulledImage struct {
+	registry
+	volumes []string
+}
 
 func (*pulledImage) ResolveImage(_ context.Context, image string) (string, error) {
 	return image + "@sha256:" + strings.Repeat("0", 64), nil

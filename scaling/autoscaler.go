@@ -22,6 +22,8 @@ type Collector interface {
 	// ends: with an error, when a node did not answer. The samples that a node
 	// has of one instance and metric stand together.
 	Collect(ctx context.Context, within time.Duration) ([]MetricSample, error)
+	// CollectDemand returns the demand of the last second for each group that had any. It returns what it has when ctx ends.
+	CollectDemand(ctx context.Context) map[string]fsm.Burst
 }
 
 // Forecaster tells predictive policies what to expect.

@@ -63,6 +63,8 @@ func (l *load) Collect(context.Context, time.Duration) ([]scaling.MetricSample, 
 	return out, nil
 }
 
+func (*load) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
+
 func (c *cluster) autoscaler(t *testing.T, cfg scaling.AutoscalerConfig, from scaling.Collector, term uint64) func(ctx context.Context) {
 	a := scaling.NewAutoscaler(cfg, c, from)
 	return func(ctx context.Context) {
@@ -217,6 +219,8 @@ type fixed func() ([]scaling.MetricSample, error)
 
 func (f fixed) Collect(context.Context, time.Duration) ([]scaling.MetricSample, error) { return f() }
 
+func (fixed) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
+
 // stuck never answers before its context ends.
 type stuck struct{ after time.Duration }
 
@@ -226,6 +230,8 @@ func (s stuck) Collect(ctx context.Context, _ time.Duration) ([]scaling.MetricSa
 	time.Sleep(s.after)
 	return nil, ctx.Err()
 }
+
+func (stuck) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
 
 func TestAStuckNodeDoesNotHoldTheEvaluation(t *testing.T) {
 	for _, after := range []time.Duration{0, 30 * time.Second} {

@@ -12,12 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
-// DemandCollector is a [Collector] that lets the autoscaler react to bursts between two evaluations.
-type DemandCollector interface {
-	// CollectDemand returns the demand of the last second for each group that had any. It returns what it has when ctx ends.
-	CollectDemand(ctx context.Context) map[string]fsm.Burst
-}
-
 // MetricStreams names the samples in which a proxy reports a group's open tunnels, TCP connections
 // and event streams. It is not a valid name for a user's metric.
 const MetricStreams = "@streams"
@@ -25,8 +19,7 @@ const MetricStreams = "@streams"
 // watchBursts looks for bursts at once, and then every second until the next regular evaluation is due.
 // It runs between the evaluations, not beside them, so that they are recorded in the order of their times.
 func (r *run) watchBursts(ctx context.Context, until time.Time) {
-	collector, ok := r.collect.(DemandCollector)
-	if !ok || !watchesBursts(r.cluster.State()) {
+	if !watchesBursts(r.cluster.State()) {
 		return
 	}
 
@@ -37,7 +30,7 @@ func (r *run) watchBursts(ctx context.Context, until time.Time) {
 		}
 
 		collecting, cancel := context.WithTimeout(ctx, timeout)
-		demand := collector.CollectDemand(collecting)
+		demand := r.collect.CollectDemand(collecting)
 		cancel()
 		r.evaluateBursts(ctx, demand)
 	}

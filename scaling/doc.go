@@ -39,6 +39,8 @@ type Liveness interface {
 	// Answers asks the node itself, now. Gossip takes seconds to agree that a
 	// node is gone.
 	Answers(node string) bool
+	// HasLeft reports whether a node has shut down gracefully.
+	HasLeft(node string) bool
 }
 
 // superseded reports, as an error, that the state has entries of a later term:

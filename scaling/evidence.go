@@ -15,10 +15,12 @@ const (
 	tallyTimeout = 2 * time.Second
 )
 
-// Proxies gives what the proxies of all nodes have measured of canaries.
+// Proxies gives what the proxies of all nodes have measured of canaries, and of each group's [fsm.Comparison].
 type Proxies interface {
 	// Tallies calls take for each node that answers, one at a time, with its tallies by group.
 	Tallies(ctx context.Context, take func(node string, tallies map[string]*canary.Tally))
+	// Readings calls take for each node that responds, one at a time, with its readings by group.
+	Readings(ctx context.Context, take func(readings map[string]*canary.Reading))
 }
 
 // Evidence is the sum of the proxies' tallies of a group, as an embedded [canary.Tally], and the Nodes that have responded.

@@ -65,6 +65,8 @@ func (x *trial) Tallies(_ context.Context, take func(string, map[string]*canary.
 	})
 }
 
+func (*trial) Readings(context.Context, func(map[string]*canary.Reading)) {}
+
 // serve lets seconds pass in which the canary fails some of the 16 requests that come through edge.
 func (x *trial) serve(seconds, failures int) {
 	for range seconds {

@@ -97,6 +97,8 @@ func (c *cluster) Answers(node string) bool {
 	return !c.dead[node] && !c.mute[node] && !c.unknown[node]
 }
 
+func (*cluster) HasLeft(string) bool { return false }
+
 // with runs f while nothing else uses the cluster.
 func (c *cluster) with(f func()) {
 	c.mu.Lock()

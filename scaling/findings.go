@@ -11,17 +11,10 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
-// Meters is an optional interface of [Proxies]: what they have measured of each group's [fsm.Comparison].
-type Meters interface {
-	// Readings calls take for each node that responds, one at a time, with its readings by group.
-	Readings(ctx context.Context, take func(readings map[string]*canary.Reading))
-}
-
 // gatherFindings asks the proxies regularly while versions are compared. They keep the counts, so a new leader
 // loses none. It runs beside the passes, so that a frozen node delays no repair.
 func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{}) {
-	meters, hasMeters := r.cfg.Proxies.(Meters)
-	if !hasMeters {
+	if r.cfg.Proxies == nil {
 		return
 	}
 	defer r.findings.Store(nil)
@@ -32,7 +25,7 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 	var lastOutages map[string]outage.Outage
 	for async.Sleep(ctx, judgeEvery) {
 		s := r.cluster.State()
-		findings, hasSilentNode := assessAll(ctx, meters, s, r.cluster.Now)
+		findings, hasSilentNode := assessAll(ctx, r.cfg.Proxies, s, r.cluster.Now)
 
 		var silent []string
 		if hasSilentNode {
@@ -63,7 +56,7 @@ func isSameResult(a, b canary.Finding) bool {
 }
 
 // assessAll returns a finding for each group that has a comparison, and whether a node has not responded.
-func assessAll(ctx context.Context, meters Meters, s *fsm.State, now func() time.Time) (_ map[string]canary.Finding, hasSilentNode bool) {
+func assessAll(ctx context.Context, meters Proxies, s *fsm.State, now func() time.Time) (_ map[string]canary.Finding, hasSilentNode bool) {
 	sums := map[string]*canary.Reading{}
 	for name := range s.Groups.All() {
 		if c := s.Comparison(name); !c.IsZero() {

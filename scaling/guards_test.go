@@ -114,6 +114,8 @@ func (a *asked) Collect(_ context.Context, within time.Duration) ([]scaling.Metr
 	return nil, nil
 }
 
+func (*asked) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
+
 // TestTheFirstCollectionLooksBackOneInterval: what is older was counted by the
 // leader before. Later ones look back further; the cursor sorts out the rest.
 func TestTheFirstCollectionLooksBackOneInterval(t *testing.T) {

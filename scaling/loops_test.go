@@ -400,3 +400,5 @@ type noMetrics struct{}
 func (noMetrics) Collect(context.Context, time.Duration) ([]scaling.MetricSample, error) {
 	return nil, nil
 }
+
+func (noMetrics) CollectDemand(context.Context) map[string]fsm.Burst { return nil }

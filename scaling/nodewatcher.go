@@ -8,7 +8,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // NodeWatcherConfig configures a [NodeWatcher]. Zero fields mean the defaults.
@@ -161,8 +160,7 @@ func (w *NodeWatcher) markDown(ctx context.Context, name string, sus suspicion, 
 
 // downReason distinguishes a graceful shutdown from a failure.
 func (w *NodeWatcher) downReason(name string) string {
-	departures, canTell := w.nodes.(optional.Departures)
-	if canTell && departures.HasLeft(name) {
+	if w.nodes.HasLeft(name) {
 		return "the node was shut down"
 	}
 	return "the node stopped responding"

@@ -23,12 +23,12 @@ func routed(g fsm.PutGroup) fsm.PutGroup {
 // literal answers a query that is a number with it, and any other one never.
 type literal struct{}
 
-func (literal) Query(ctx context.Context, query string) (float64, error) {
+func (literal) Query(ctx context.Context, query string) (float64, string, error) {
 	if v, err := strconv.ParseFloat(query, 64); err == nil && ctx.Err() == nil {
-		return v, nil
+		return v, "", nil
 	}
 	<-ctx.Done()
-	return 0, errors.New("too slow")
+	return 0, "", errors.New("too slow")
 }
 
 // observe returns what a round makes of samples of group web. They are written as NODE/INSTANCE/METRIC=VALUE;

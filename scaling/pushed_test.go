@@ -31,6 +31,8 @@ func (c collectorOf) Collect(_ context.Context, within time.Duration) ([]scaling
 	return c.Since(time.Now().Add(-within)), nil
 }
 
+func (collectorOf) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
+
 // threeInstances is a cluster at a level whose group web has i1, i2 and i3, all warm.
 func threeInstances(t *testing.T, level int) *cluster {
 	c := newClusterAt(level)
@@ -122,9 +124,7 @@ func TestRareSamplesOutOfStep(t *testing.T) {
 // warner answers every query with 0, and with itself as the warning.
 type warner string
 
-func (warner) Query(context.Context, string) (float64, error) { return 0, nil }
-
-func (w warner) QueryWithWarning(context.Context, string) (float64, string, error) {
+func (w warner) Query(context.Context, string) (float64, string, error) {
 	return 0, string(w), nil
 }
 
@@ -214,6 +214,8 @@ func (c idleInstances) Collect(_ context.Context, within time.Duration) ([]scali
 	}
 	return samples, nil
 }
+
+func (idleInstances) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
 
 func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
 	for _, k := range []struct {

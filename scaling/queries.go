@@ -14,16 +14,9 @@ import (
 
 // Querier answers the queries of policies.
 type Querier interface {
-	// Query returns one number, at the latest when ctx ends. The text of an error is
-	// replicated and shown to every viewer: it must not contain secrets.
-	Query(ctx context.Context, query string) (float64, error)
-}
-
-// WarningQuerier is a [Querier] that can tell when a result may lack data.
-type WarningQuerier interface {
-	// QueryWithWarning is Query that also returns a warning, or "". A result with a warning is partial.
-	// The warning is replicated and shown like an error.
-	QueryWithWarning(ctx context.Context, query string) (value float64, warning string, err error)
+	// Query returns one number, at the latest when ctx ends. A result with a warning is partial. The warning and the
+	// text of an error are replicated and shown to every viewer: they must not contain secrets.
+	Query(ctx context.Context, query string) (value float64, warning string, err error)
 }
 
 // query is a policy's query with its timing. Equal ones run once.
@@ -150,13 +143,7 @@ func (r *run) startQuery(ctx context.Context, text string, timeout time.Duration
 
 // ask runs one query.
 func (r *run) ask(ctx context.Context, query string) fsm.Reading {
-	querier, warns := r.cfg.Querier.(WarningQuerier)
-	if !warns {
-		v, err := r.cfg.Querier.Query(ctx, query)
-		return resultOf("the query", v, err)
-	}
-
-	v, warning, err := querier.QueryWithWarning(ctx, query)
+	v, warning, err := r.cfg.Querier.Query(ctx, query)
 	reading := resultOf("the query", v, err)
 	reading.Partial = warning != ""
 	if r.cluster.State().Level() >= fsm.LevelOperations {

@@ -36,7 +36,7 @@ type ReconcilerConfig struct {
 	Witness    Witness
 	AskEvery   time.Duration
 	SuspectFor time.Duration
-	// Proxies measure canaries; without them no canary is judged. If they are also [Meters], so is every other rollout.
+	// Proxies measure new versions; without them no canary or other rollout is judged.
 	Proxies Proxies
 	// Problems returns, by group, what a status reports now that a version may have caused; nil for nothing.
 	Problems func(ctx context.Context) map[string][]Problem

@@ -32,7 +32,9 @@ func newShardCoordinator(w *world) *shardCoordinator {
 
 	resume, stop := iter.Pull(func(pause func(struct{}) bool) {
 		c.pause = pause
-		if err := sharding.NewCoordinator(c, slog.New(slog.DiscardHandler)).Run(ctx, fsmtest.Term); err != nil {
+		coordinator := sharding.NewCoordinator(c, slog.New(slog.DiscardHandler))
+		coordinator.PlaceByLoad(c)
+		if err := coordinator.Run(ctx, fsmtest.Term); err != nil {
 			w.t.Fatal(err)
 		}
 	})

@@ -74,13 +74,13 @@ type slowServer struct {
 	queries atomic.Int64
 }
 
-func (s *slowServer) Query(ctx context.Context, _ string) (float64, error) {
+func (s *slowServer) Query(ctx context.Context, _ string) (float64, string, error) {
 	s.queries.Add(1)
 	select {
 	case <-time.After(s.takes):
-		return 0, nil
+		return 0, "", nil
 	case <-ctx.Done():
-		return 0, errors.New("too slow")
+		return 0, "", errors.New("too slow")
 	}
 }
 

@@ -65,6 +65,7 @@ func (f *loadedFleet) elect() {
 
 	ctx, cancel := context.WithCancel(f.t.Context())
 	c := sharding.NewCoordinator(f, slog.New(slog.DiscardHandler))
+	c.PlaceByLoad(f)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
 	f.stop = func() {

@@ -11,7 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 const (
@@ -41,16 +40,20 @@ type Coordinator struct {
 	cluster Cluster
 	log     *slog.Logger
 	memory  MemoryReporter   // nil for no limits
-	witness optional.Witness // nil never revokes
+	witness Witness          // nil never revokes
 	loads   shardload.Source // nil for no counts
 }
 
 // NewCoordinator returns a coordinator.
 func NewCoordinator(c Cluster, log *slog.Logger) *Coordinator {
-	witness, _ := c.(optional.Witness)
-	loads, _ := c.(shardload.Source)
-	return &Coordinator{cluster: c, log: log, witness: witness, loads: loads}
+	return &Coordinator{cluster: c, log: log}
 }
+
+// RevokeFromHungOwners has a witness check the owners that time out, so that they lose their shards early. Call it before Run.
+func (c *Coordinator) RevokeFromHungOwners(w Witness) { c.witness = w }
+
+// PlaceByLoad gives the coordinator the proxies' counts of requests. Call it before Run.
+func (c *Coordinator) PlaceByLoad(loads shardload.Source) { c.loads = loads }
 
 // Run places shards until ctx ends, which gives nil, or until the log is at a later term,
 // which gives an error.

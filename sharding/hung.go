@@ -11,7 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // An owner that hangs cannot release its shards, so waiting for it only prolongs the outage. But an owner that saves or
@@ -33,7 +32,7 @@ const (
 // hungOwners finds the owners that hang. It lives for one term of the leader, and a new leader assumes that every list
 // of shards has just changed.
 type hungOwners struct {
-	witness optional.Witness
+	witness Witness
 	now     func() time.Time
 	log     *slog.Logger
 	// news gets a token when a check has ended.
@@ -65,7 +64,7 @@ type suspect struct {
 	verdict        ownership.Verdict
 }
 
-func newHungOwners(w optional.Witness, now func() time.Time, log *slog.Logger) *hungOwners {
+func newHungOwners(w Witness, now func() time.Time, log *slog.Logger) *hungOwners {
 	return &hungOwners{witness: w, now: now, log: log, news: make(chan struct{}, 1), suspects: map[string]*suspect{}}
 }
 
@@ -251,4 +250,11 @@ func hangsAlone(s *fsm.State, i *fsm.Instance, q *suspect) bool {
 		responds = responds || (other.Serves() && other.HealthSince.After(q.unhealthySince))
 	}
 	return responds
+}
+
+// Witness checks an instance from a node other than its own.
+type Witness interface {
+	// Ask makes one health check, and returns the node that made it, or "" if none could. The error of a check that
+	// has timed out matches [context.DeadlineExceeded].
+	Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (by string, err error)
 }

@@ -54,6 +54,7 @@ func startHangingFleet(t *testing.T, k fsm.Keyspace) *hangingFleet {
 
 func (f *hangingFleet) lead(t *testing.T) {
 	c := sharding.NewCoordinator(f, slog.New(slog.DiscardHandler))
+	c.RevokeFromHungOwners(f)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

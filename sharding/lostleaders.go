@@ -3,24 +3,38 @@ package sharding
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // Stores knows which stores take part.
 type Stores interface {
-	// Serves asks a node's store, and waits for the answer for a short time only.
-	Serves(ctx context.Context, node string) bool
+	// Probe asks a node's store, and waits for the response for a short time only. isClosed is set if the store responds that it is closed.
+	Probe(ctx context.Context, node string) (serves, isClosed bool)
+	// IsChecked reports whether a store's replicas were compared with others since it read them from its disk.
+	IsChecked(ctx context.Context, node string) bool
+}
+
+// Peers reports on this node's connections to the other nodes.
+type Peers interface {
+	// Disconnected reports whether a node has lost its connections, as when its process dies.
+	Disconnected(node string) bool
+	// HeardWithin reports whether a node has sent anything within a time.
+	HeardWithin(node string, d time.Duration) bool
+	// StreamEnded receives a value when a connection to some node has ended.
+	StreamEnded() <-chan struct{}
+	// RefusesConnections reports whether a node's machine responds that nothing listens on its port.
+	RefusesConnections(ctx context.Context, node string) bool
 }
 
 // ReplaceLostLeaders returns a job of the cluster's leader: it has another store lead each shard whose leader is gone or
 // hangs. It also records the outages of the owners of durable keys.
-func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context, term uint64) error {
+func (c *Coordinator) ReplaceLostLeaders(stores Stores, peers Peers) func(ctx context.Context, term uint64) error {
 	return func(ctx context.Context, term uint64) error {
 		ctx = fsm.WithActor(ctx, "shards")
-		p := newProber(c.cluster, stores)
+		p := newProber(stores, peers)
 		defer p.asking.Wait()
 
 		var settled *fsm.State // in which nothing had to change
@@ -70,11 +84,6 @@ func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uin
 // keepWitnesses leaves a lost leader in sync where its successor is unchecked. The successor's disk may have lost
 // writes, and then the old leader must keep its replica. checked remembers the responses, by store.
 func (p *prober) keepWitnesses(ctx context.Context, s *fsm.State, changes []fsm.ReplicaChange, checked map[uint64]bool) {
-	stores, canTell := p.stores.(optional.StoreChecks)
-	if !canTell {
-		return
-	}
-
 	var successors []uint64
 	for _, c := range changes {
 		if _, isKnown := checked[c.Lead]; !isKnown && c.Drop != 0 {
@@ -87,7 +96,7 @@ func (p *prober) keepWitnesses(ctx context.Context, s *fsm.State, changes []fsm.
 	var wg sync.WaitGroup
 	for _, store := range successors {
 		wg.Go(func() {
-			isChecked := stores.IsChecked(ctx, s.NodeWith(store))
+			isChecked := p.stores.IsChecked(ctx, s.NodeWith(store))
 
 			mu.Lock()
 			defer mu.Unlock()

@@ -26,19 +26,12 @@ type probed struct {
 	alsoHangs    string // another store
 }
 
-func (p *probed) Probe(ctx context.Context, node string) (serves, isClosed bool) {
-	serves = p.Serves(ctx, node)
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return serves && node != p.alsoHangs, !serves && p.isClosed
-}
-
-func (p *probed) Serves(_ context.Context, node string) bool {
+func (p *probed) Probe(_ context.Context, node string) (serves, isClosed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.probes++
-	return node != "n1" || (!p.hangs && !p.isOff)
+	serves = node != "n1" || (!p.hangs && !p.isOff)
+	return serves && node != p.alsoHangs, !serves && p.isClosed
 }
 
 func (p *probed) Disconnected(node string) bool {
@@ -52,6 +45,10 @@ func (p *probed) HeardWithin(string, time.Duration) bool {
 	defer p.mu.Unlock()
 	return p.isHeard
 }
+
+func (*probed) IsChecked(context.Context, string) bool          { return true }
+func (*probed) StreamEnded() <-chan struct{}                    { return nil }
+func (*probed) RefusesConnections(context.Context, string) bool { return false }
 
 // run lets virtual time pass with n1 in a condition, and returns the probes in that time.
 func (p *probed) run(d time.Duration, hangs, isOff bool) int {
@@ -90,7 +87,7 @@ func startProbingWith(t *testing.T, nodes int, hangs bool) *probed {
 	plans, _ := sharding.PlanReplicas(p.State(), orders, p.Now())
 	p.Must(fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: "orders", Plans: plans})
 
-	job := sharding.NewCoordinator(p, slog.New(slog.DiscardHandler)).ReplaceLostLeaders(p)
+	job := sharding.NewCoordinator(p, slog.New(slog.DiscardHandler)).ReplaceLostLeaders(p, p)
 	go func() { _ = job(t.Context(), fsmtest.Term) }()
 	p.run(1050*time.Millisecond, hangs, false)
 	if !p.firstLeads() {

@@ -84,7 +84,7 @@ func (f *durableFleet) lead() {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var jobs sync.WaitGroup
 	jobs.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
-	jobs.Go(func() { _ = c.ReplaceLostLeaders(f)(ctx, fsmtest.Term) })
+	jobs.Go(func() { _ = c.ReplaceLostLeaders(f, f)(ctx, fsmtest.Term) })
 	f.stop = func() {
 		cancel()
 		jobs.Wait()
@@ -142,12 +142,10 @@ func (f *durableFleet) Probe(ctx context.Context, node string) (serves, isClosed
 	return c == working, c == storeClosed
 }
 
-func (f *durableFleet) Serves(ctx context.Context, node string) bool {
-	serves, _ := f.Probe(ctx, node)
-	return serves
-}
-
 func (f *durableFleet) StreamEnded() <-chan struct{} { return f.streamEnded }
+
+func (*durableFleet) IsChecked(context.Context, string) bool { return true }
+func (*durableFleet) Disconnected(string) bool               { return false }
 
 func (f *durableFleet) RefusesConnections(_ context.Context, node string) bool {
 	f.mu.Lock()

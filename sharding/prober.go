@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 const (
@@ -65,10 +64,8 @@ type probeRecord struct {
 
 // prober asks stores whether they serve. See ADR 128.
 type prober struct {
-	stores      Stores
-	connections optional.Connections // may be nil
-	listener    optional.Listener    // may be nil
-	crashes     optional.Crashes     // may be nil
+	stores Stores
+	peers  Peers
 
 	// records has each store that was asked, by its node.
 	records map[string]probeRecord
@@ -85,12 +82,8 @@ type prober struct {
 	asking sync.WaitGroup
 }
 
-func newProber(c Cluster, stores Stores) *prober {
-	p := &prober{stores: stores, records: map[string]probeRecord{}, aside: map[string]<-chan probeResult{}}
-	p.connections, _ = c.(optional.Connections)
-	p.listener, _ = c.(optional.Listener)
-	p.crashes, _ = c.(optional.Crashes)
-	return p
+func newProber(stores Stores, peers Peers) *prober {
+	return &prober{stores: stores, peers: peers, records: map[string]probeRecord{}, aside: map[string]<-chan probeResult{}}
 }
 
 // reached reports whether a store may keep leading its shards.
@@ -116,7 +109,7 @@ func (p *prober) isLongSilent(node string) bool {
 }
 
 func (p *prober) isHeard(node string, within time.Duration) bool {
-	return p.listener != nil && p.listener.HeardWithin(node, within)
+	return p.peers.HeardWithin(node, within)
 }
 
 func (p *prober) isLargeCluster() bool { return len(p.records) > probesAtOnce }
@@ -141,7 +134,7 @@ func (p *prober) missesToLose(node string) int {
 }
 
 func (p *prober) isDisconnected(node string) bool {
-	return p.connections != nil && p.connections.Disconnected(node)
+	return p.peers.Disconnected(node)
 }
 
 // record notes the result of a probe.
@@ -336,21 +329,16 @@ func (p *prober) askOverlapping(ctx context.Context, node string, most int) (res
 // ask makes one probe. If that fails at once, it finds out whether the node refuses connections.
 func (p *prober) ask(ctx context.Context, node string) probeResult {
 	began := time.Now()
-	var serves, isClosed bool
-	if stores, canTell := p.stores.(optional.StoreProber); canTell {
-		serves, isClosed = stores.Probe(ctx, node)
-	} else {
-		serves = p.stores.Serves(ctx, node)
-	}
+	serves, isClosed := p.stores.Probe(ctx, node)
 
 	switch {
 	case serves:
 		return storeServes
 	case isClosed:
 		return storeClosed
-	case p.crashes == nil || time.Since(began) >= overlapAfter:
+	case time.Since(began) >= overlapAfter:
 		return noResponse
-	case p.crashes.RefusesConnections(ctx, node):
+	case p.peers.RefusesConnections(ctx, node):
 		return nodeRefuses
 	}
 	return noResponse
@@ -360,8 +348,8 @@ func (p *prober) ask(ctx context.Context, node string) probeResult {
 // Streams begin no two rounds in a row, because misses are counted and not timed.
 func (p *prober) pause(ctx context.Context) bool {
 	var streamEnded <-chan struct{}
-	if p.crashes != nil && time.Since(p.wokenAt) >= probeEvery {
-		streamEnded = p.crashes.StreamEnded()
+	if time.Since(p.wokenAt) >= probeEvery {
+		streamEnded = p.peers.StreamEnded()
 	}
 
 	select {

@@ -38,15 +38,19 @@ func newFiveNodes() *fiveNodes {
 	return f
 }
 
-func (f *fiveNodes) Serves(ctx context.Context, node string) bool {
+func (f *fiveNodes) Probe(ctx context.Context, node string) (serves, isClosed bool) {
 	if node == "n5" && f.isOff.Load() {
 		async.Sleep(ctx, probeTimeout)
-		return false
+		return false, false
 	}
-	return !f.RefusesConnections(ctx, node)
+	return !f.RefusesConnections(ctx, node), false
 }
 
 func (f *fiveNodes) StreamEnded() <-chan struct{} { return f.streamEnded }
+
+func (*fiveNodes) IsChecked(context.Context, string) bool { return true }
+func (*fiveNodes) Disconnected(string) bool               { return false }
+func (*fiveNodes) HeardWithin(string, time.Duration) bool { return false }
 
 func (f *fiveNodes) RefusesConnections(_ context.Context, node string) bool {
 	return node == "n1" && f.isKilled.Load()
@@ -58,7 +62,7 @@ func (f *fiveNodes) lead(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var jobs sync.WaitGroup
 	jobs.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
-	jobs.Go(func() { _ = c.ReplaceLostLeaders(f)(ctx, fsmtest.Term) })
+	jobs.Go(func() { _ = c.ReplaceLostLeaders(f, f)(ctx, fsmtest.Term) })
 	return func() {
 		cancel()
 		jobs.Wait()

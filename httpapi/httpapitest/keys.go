@@ -73,14 +73,57 @@ func (k Keys) Keyspace(_ context.Context, name string) (*fsm.Keyspace, error) {
 // Behind implements [httpapi.Keys].
 func (Keys) Behind(context.Context, uint64) map[string]int { return nil }
 
-// Recover implements [httpapi.Keys].
-func (k Keys) Recover(_ context.Context, keyspace string, _ bool) (int, error) {
+// RecoverAndReport implements [httpapi.Keys].
+func (k Keys) RecoverAndReport(_ context.Context, keyspace string, _ bool) (store.Recovery, error) {
 	_, err := k.alice(keyspace, "alice")
-	return 0, err
+	return store.Recovery{}, err
 }
 
 // Salvage implements [httpapi.Keys]. No store is damaged.
 func (Keys) Salvage(context.Context, bool) (store.Salvage, error) { return store.Salvage{}, nil }
+
+// Await implements [httpapi.Keys]. No key ever changes.
+func (Keys) Await(ctx context.Context, _, _ string, _ uint64) { <-ctx.Done() }
+
+// PutBinary implements [httpapi.Keys].
+func (k Keys) PutBinary(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error) {
+	return k.Put(ctx, keyspace, key, value, ttl, condition)
+}
+
+// DeleteBinary implements [httpapi.Keys].
+func (k Keys) DeleteBinary(ctx context.Context, keyspace, key string, condition *uint64) (store.Value, error) {
+	return k.Delete(ctx, keyspace, key, condition)
+}
+
+// PutMany implements [httpapi.Keys].
+func (k Keys) PutMany(ctx context.Context, keyspace string, puts []store.Put, condition *uint64) []error {
+	errs := make([]error, len(puts))
+	for n, p := range puts {
+		_, errs[n] = k.Put(ctx, keyspace, p.Key, []byte(p.Value), p.TTL, condition)
+	}
+	return errs
+}
+
+// ReadShard implements [httpapi.Keys].
+func (Keys) ReadShard(_ context.Context, _ *fsm.Keyspace, _ int, _ string, take func([]*store.Entry) error) error {
+	return take([]*store.Entry{{Key: "alice", Value: "42", Number: 7}})
+}
+
+// ReadDurableShard implements [httpapi.Keys]. No shard has durable keys.
+func (Keys) ReadDurableShard(context.Context, *fsm.Keyspace, int, string, func([]*store.Entry) error) error {
+	return nil
+}
+
+// Usage implements [httpapi.Keys]. No node reports its usage.
+func (Keys) Usage(_ context.Context, keyspace string) (store.Usage, error) {
+	return store.Usage{}, fsm.Errorf(fsm.Unavailable, "keyspace", keyspace, "cannot be measured")
+}
+
+// RecentUsage implements [httpapi.Keys].
+func (Keys) RecentUsage() map[string]store.Usage { return map[string]store.Usage{} }
+
+// ReserveBuffer implements [httpapi.Keys].
+func (Keys) ReserveBuffer(context.Context) (release func()) { return func() {} }
 
 // Split implements [httpapi.Keys].
 func (k Keys) Split(_ context.Context, keyspace string, shards int) (*fsm.Keyspace, error) {

@@ -117,6 +117,8 @@ func (r *registry) ImageVolumes(_ context.Context, group string, t *fsm.Template
 	return declared.([]string), true
 }
 
+func (*registry) ImageHasHealthCheck(context.Context, string, *fsm.Template) bool { return false }
+
 // image push IMAGE PATH… adds an image that declares each path as a VOLUME; image pull IMAGE brings it to the nodes;
 // image tag IMAGE DIGIT points its tag at the digest that repeats the digit.
 func image(ts *testscript.TestScript, _ bool, args []string) {

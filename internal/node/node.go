@@ -132,7 +132,9 @@ type Environment struct {
 // Cluster is what the loops and the agent need of the cluster.
 type Cluster interface {
 	scaling.Cluster
-	scaling.Liveness
+	// Alive and Answers are those of [scaling.Liveness].
+	Alive(node string) (alive, known bool)
+	Answers(node string) bool
 }
 
 // Node is one running `paceline agent`.
@@ -357,19 +359,22 @@ func (n *Node) newLoops() error {
 	}, view, n.remote.samples)
 	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.cfg.InstanceHost)
 	witness := n.witness()
-	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Witness: witness, Log: n.log, Metrics: metrics}, view, liveness{view, n.cluster})
+	nodes := liveness{view, n.cluster}
+	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Witness: witness, Log: n.log, Metrics: metrics}, view, nodes)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: newID, InFlight: autoscaler.InFlight, Witness: witness, Proxies: n.remote.tallies, Log: n.log, Metrics: metrics,
 		Problems: n.problemsOfVersions, ExpectsNode: n.expectsNode,
-	}, view, view)
+	}, view, nodes)
 	n.cluster.WhileLeader("reconciler", n.reconciler.Run)
 	n.cluster.WhileLeader("node watcher", watcher.Run)
 	n.cluster.WhileLeader("launch watcher", scaling.NewLaunchWatcher(view, n.log).Run)
 	n.cluster.WhileLeader("autoscaler", autoscaler.Run)
-	shards := sharding.NewCoordinator(shardsCluster{n.cluster, witness, n.remote.shardLoads}, n.log)
+	shards := sharding.NewCoordinator(n.cluster, n.log)
+	shards.RevokeFromHungOwners(witness)
+	shards.PlaceByLoad(n.remote.shardLoads)
 	if n.store != nil {
 		shards.LimitByMemory(n.store)
-		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store))
+		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store, n.cluster))
 		n.cluster.WhileLeader("reshards", n.store.RunReshards)
 	}
 	n.cluster.WhileLeader("shard coordinator", shards.Run)

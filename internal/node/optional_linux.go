@@ -1,16 +1,16 @@
 package node
 
 import (
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
 // The process driver has these optional interfaces only on Linux.
 var (
-	_ volume.Pauser      = (*process.Driver)(nil)
-	_ volume.Confiner    = (*process.Driver)(nil)
-	_ optional.PortOwner = (*process.Driver)(nil)
-	_ exposer            = (*process.Driver)(nil)
-	_ userReporter       = (*process.Driver)(nil)
+	_ volume.Pauser    = (*process.Driver)(nil)
+	_ volume.Confiner  = (*process.Driver)(nil)
+	_ driver.PortOwner = (*process.Driver)(nil)
+	_ exposer          = (*process.Driver)(nil)
+	_ userReporter     = (*process.Driver)(nil)
 )

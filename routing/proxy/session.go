@@ -26,6 +26,8 @@ type Sessions interface {
 	AssignAt(ctx context.Context, group string, key [16]byte, at session.Place) (affinity.Assignment, error)
 	// Touch notes that a session was used.
 	Touch(group string, key [16]byte)
+	// TouchData notes that the data of a session was used.
+	TouchData(group, id string)
 	// Now is the cluster's time, in which cookies expire.
 	Now() time.Time
 }

@@ -7,15 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/routing/session"
 )
-
-// dataToucher is [Sessions] that also keep the data of sessions alive.
-type dataToucher interface {
-	TouchData(group, id string)
-}
-
-var _ dataToucher = (*session.Manager)(nil)
 
 // streamNotes is how often an open stream notes its session's use within one ttl.
 const streamNotes = 4
@@ -67,9 +59,8 @@ func (u sessionUse) note() {
 	}
 
 	// Made-up ids have no data, so they cannot crowd out the notes of real ones.
-	toucher, touchesData := sessions.(dataToucher)
-	if id := u.name(); touchesData && state.Sessions.Data.Has(u.group+"/"+id) {
-		toucher.TouchData(u.group, id)
+	if id := u.name(); state.Sessions.Data.Has(u.group + "/" + id) {
+		sessions.TouchData(u.group, id)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -52,7 +51,7 @@ func (w *worker) confirmExit(ctx context.Context) error {
 		return errors.New("it has run for over an hour and listens on a port, like a server")
 	}
 
-	if d, canConfirm := w.driver.(optional.ExitConfirmer); canConfirm {
+	if d, canConfirm := w.driver.(driver.ExitConfirmer); canConfirm {
 		if err := d.ConfirmExit(ctx, w.id); err != nil {
 			return err
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -31,7 +30,7 @@ const (
 // portWatcher keeps [fsm.Instance.Listening] of a running container up to date. See ADR 114.
 type portWatcher struct {
 	worker *worker
-	lister optional.PortLister
+	lister driver.PortLister
 
 	mu      sync.Mutex // held during a reading
 	reports portReports
@@ -70,7 +69,7 @@ func isSameListening(a, b fsm.Listening) bool {
 // watchPorts reports the ports of a container until stop is called. Stop waits for the last report, because a later one
 // would be merged into the report of the instance's end, and erase its cause.
 func (w *worker) watchPorts(ctx context.Context, st driver.Status) (stop func()) {
-	lister, canList := w.driver.(optional.PortLister)
+	lister, canList := w.driver.(driver.PortLister)
 	if !canList || st.Address == "" { // an isolated container has none
 		return func() {}
 	}

@@ -5,21 +5,19 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // pauses are those of the groups whose volumes an instance mounts. The zero value is for one that is never paused.
 type pauses struct {
-	volumes optional.PausingVolumes
+	volumes Volumes
 	groups  []string
 }
 
 func (a *Agent) pausesOf(group string, t *fsm.Template) pauses {
-	volumes, canPause := a.cfg.Volumes.(optional.PausingVolumes)
-	if !canPause || len(t.Volumes) == 0 {
+	if a.cfg.Volumes == nil || len(t.Volumes) == 0 {
 		return pauses{}
 	}
-	return pauses{volumes: volumes, groups: append(t.VolumeOwners(), group)}
+	return pauses{volumes: a.cfg.Volumes, groups: append(t.VolumeOwners(), group)}
 }
 
 // prevent waits for the end of a pause, and holds off the next until release is called. It gives up when ctx ends.

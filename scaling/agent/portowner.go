@@ -10,7 +10,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -28,7 +27,7 @@ var portBackoff = async.Backoff{First: firstCheck, Max: 2 * time.Second}
 // portGuard returns the function that reports whether another program has the instance's port; nil if that is not examined.
 // It must be called before the instance's health is reported.
 func (w *worker) portGuard(check fsm.HealthCheck) func() bool {
-	owner, canTell := w.driver.(optional.PortOwner)
+	owner, canTell := w.driver.(driver.PortOwner)
 	if !canTell || !w.usesPort(check) {
 		return nil
 	}

@@ -19,6 +19,9 @@ type Volumes interface {
 	// Acquire waits until an instance or a run may be launched on the volumes of its template, and calls waiting with each
 	// obstacle. Nothing else is launched on them until release is called. An error fails the launch.
 	Acquire(ctx context.Context, id string, t *fsm.Template, waiting func(error)) (mounts driver.Mounts, release func(), err error)
+	// PreventPause waits until a group is not paused, and keeps it so until release is called. paused is the
+	// length of all of its pauses so far.
+	PreventPause(ctx context.Context, group string) (paused time.Duration, release func(), err error)
 }
 
 // reconcileVolumes tells the node's volumes that the state may have changed.

@@ -7,8 +7,8 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // maxListeners is how many addresses a reason lists.
@@ -17,7 +17,7 @@ const maxListeners = 3
 // withListeners continues the reason of an instance that has never been healthy. If its check was refused, and the program
 // listens elsewhere, it says where: such a program works, and so its log shows nothing.
 func (w *worker) withListeners(reason string, check fsm.HealthCheck) string {
-	owner, canTell := w.driver.(optional.PortOwner)
+	owner, canTell := w.driver.(driver.PortOwner)
 	checked, err := netip.ParseAddrPort(checkedAddress(w.rowOrEmpty().Address, check))
 	if !canTell || err != nil || !strings.Contains(reason, syscall.ECONNREFUSED.Error()) {
 		return reason

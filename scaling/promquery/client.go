@@ -56,15 +56,9 @@ func New(cfg Config) *Client {
 	}}
 }
 
-// Query returns the present value of a query that gives a scalar or a single series. It ignores warnings.
-func (c *Client) Query(ctx context.Context, query string) (float64, error) {
-	v, _, err := c.QueryWithWarning(ctx, query)
-	return v, err
-}
-
-// QueryWithWarning is [Client.Query] that also returns the server's warning, if it has one. The value
-// may then lack data, as when a remote store is down.
-func (c *Client) QueryWithWarning(ctx context.Context, query string) (v float64, warning string, err error) {
+// Query returns the present value of a query that gives a scalar or a single series. If the server warns, the value
+// may lack data, as when a remote store is down.
+func (c *Client) Query(ctx context.Context, query string) (v float64, warning string, err error) {
 	req, err := c.request(ctx, query)
 	if err != nil {
 		return 0, "", err

@@ -21,7 +21,7 @@ import (
 // expect checks a part of an error, or a value written as "= 7".
 func expect(ctx context.Context, t *testing.T, cfg promquery.Config, query, want string) {
 	t.Helper()
-	v, err := promquery.New(cfg).Query(ctx, query)
+	v, _, err := promquery.New(cfg).Query(ctx, query)
 	got := fmt.Sprint("= ", v)
 	if err != nil {
 		got = err.Error()
@@ -91,7 +91,7 @@ func TestWarnings(t *testing.T) {
 		seven + `,"warnings":[` + storeDown + `,"b"]`:                        `7 <nil> remote_read: Post "URL": dial tcp ADDRESS: refused (and 1 more)`,
 		none + `,"warnings":["down"]`:                                        "0 the query matches no series, and Prometheus warns: down down",
 	} {
-		v, warning, err := promquery.New(promquery.Config{URL: s.URL}).QueryWithWarning(t.Context(), response)
+		v, warning, err := promquery.New(promquery.Config{URL: s.URL}).Query(t.Context(), response)
 		if got := fmt.Sprintf("%v %v %s", v, err, warning); got != want {
 			t.Errorf("%s: %q, want %q", response, got, want)
 		}
@@ -143,7 +143,7 @@ func TestARealPrometheus(t *testing.T) {
 	t.Cleanup(func() { _ = server.Wait() })
 	cfg := promquery.Config{URL: "http://" + address + "/"}
 	for c := promquery.New(cfg); async.Sleep(ctx, 20*time.Millisecond); {
-		if _, err := c.Query(ctx, "1"); err == nil {
+		if _, _, err := c.Query(ctx, "1"); err == nil {
 			break
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // leastDatabases is how many databases Redis has by default. Tools expect at least these.
@@ -43,14 +42,11 @@ func selectDB(c *client, ctx context.Context, args [][]byte) {
 
 // lookUpDatabase returns the keyspace of a number, or tells the client why it cannot have it.
 func (c *client) lookUpDatabase(ctx context.Context, number int) (keyspace string, ok bool) {
-	st := c.s.cfg.Cluster.State()
-	if cluster, is := c.s.cfg.Cluster.(optional.StrongReader); is { // this node may not know yet that the number has moved
-		var err error
-		if st, err = cluster.StrongState(ctx); err != nil {
-			c.fail("ERR cannot look up database %d: %v", number, err)
-			c.ends = true // or the commands that are pipelined behind this one would reach another keyspace
-			return "", false
-		}
+	st, err := c.s.cfg.Cluster.StrongState(ctx) // this node may not know yet that the number has moved
+	if err != nil {
+		c.fail("ERR cannot look up database %d: %v", number, err)
+		c.ends = true // or the commands that are pipelined behind this one would reach another keyspace
+		return "", false
 	}
 
 	k, found := st.KeyspaceOfDatabase(number)

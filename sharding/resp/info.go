@@ -20,14 +20,6 @@ import (
 // usageTimeout is how long INFO waits for other nodes. Some clients send it on each new connection.
 const usageTimeout = 500 * time.Millisecond
 
-// usageReporter is a store that knows the sizes of keyspaces.
-type usageReporter interface {
-	Usage(ctx context.Context, keyspace string) (store.Usage, error)
-	RecentUsage() map[string]store.Usage
-}
-
-var _ usageReporter = (*store.Store)(nil)
-
 // infoSections have only what is measured. A field of Redis that has no meaning here is left out, not set to 0.
 var infoSections = []struct {
 	title string
@@ -76,15 +68,14 @@ func info(c *client, ctx context.Context, args [][]byte) {
 
 // keyspaceUsage returns nil if the keyspace does not exist, cannot be measured, or is not the client's to read.
 func (c *client) keyspaceUsage(ctx context.Context) *store.Usage {
-	reporter, ok := c.s.cfg.Store.(usageReporter)
-	if !ok || !c.rights.MayUseData(c.keyspace, false) {
+	if !c.rights.MayUseData(c.keyspace, false) {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 
-	usage, err := reporter.Usage(ctx, c.keyspace)
+	usage, err := c.s.cfg.Store.Usage(ctx, c.keyspace)
 	if err != nil {
 		return nil
 	}
@@ -185,11 +176,6 @@ func (r *infoReport) cluster() {
 // selected one, it uses the reports that the node has, instead of asking for each.
 func (r *infoReport) databases() {
 	c := r.client
-	reporter, ok := c.s.cfg.Store.(usageReporter)
-	if !ok {
-		return
-	}
-
 	keyspaces := map[int]string{0: c.home}
 	for name, k := range c.s.cfg.Cluster.State().Keyspaces.All() {
 		if number := k.DatabaseNumber(); number != 0 {
@@ -197,7 +183,7 @@ func (r *infoReport) databases() {
 		}
 	}
 
-	recent := reporter.RecentUsage()
+	recent := c.s.cfg.Store.RecentUsage()
 	for _, number := range slices.Sorted(maps.Keys(keyspaces)) {
 		name := keyspaces[number]
 		usage := recent[name]

@@ -38,12 +38,23 @@ const (
 type Store interface {
 	Do(ctx context.Context, keyspace string, list ...store.Command) []store.Answer
 	Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error)
+	// ReserveBuffer waits until the node has the memory to read a large request.
+	ReserveBuffer(ctx context.Context) (release func())
+	Usage(ctx context.Context, keyspace string) (store.Usage, error)
+	RecentUsage() map[string]store.Usage
+}
+
+// Cluster is what a server needs of the replicated state.
+type Cluster interface {
+	fsm.Cluster
+	// StrongState returns a state with every committed change.
+	StrongState(ctx context.Context) (*fsm.State, error)
 }
 
 // Config is what a server needs.
 type Config struct {
 	Node    string
-	Cluster fsm.Cluster
+	Cluster Cluster
 	Store   Store
 	// Commands is what the store carries out commands with.
 	Commands *Commands

@@ -29,10 +29,7 @@ type Backups interface {
 	Save(ctx context.Context, w io.Writer, o client.BackupOptions, progress func(client.BackupProgress)) (*client.BackupSummary, error)
 	// Restore reports no progress before it has read the file to its end. A report beside an error says what has changed.
 	Restore(ctx context.Context, file io.Reader, o client.RestoreOptions, progress func(client.BackupProgress)) (*client.RestoreReport, error)
-}
-
-// Driller is [Backups] that also run drills.
-type Driller interface {
+	// Drill restores a file into copies, checks them, and deletes them.
 	Drill(ctx context.Context, file io.Reader, o client.DrillOptions, progress func(client.BackupProgress)) (*client.DrillReport, error)
 }
 
@@ -193,12 +190,8 @@ func (h *Handlers) drillBackup(c *api.Call) error {
 	}
 
 	return h.streamBackup(c, func(ctx context.Context, lines *backupStream) error {
-		if h.driller == nil {
-			return api.Unavailable("does not run drills")
-		}
-
 		file := &slowUpload{ctx: ctx, body: c.Request().Body, conn: lines.out.Rc}
-		report, err := h.driller.Drill(ctx, file, o, lines.progress)
+		report, err := h.deps.Backups.Drill(ctx, file, o, lines.progress)
 		if err != nil {
 			file.discardRest()
 			return err

@@ -7,14 +7,7 @@ type Deps struct {
 }
 
 // Handlers serves the routes of this package.
-type Handlers struct {
-	deps    Deps
-	driller Driller // nil if Backups runs no drills
-}
+type Handlers struct{ deps Deps }
 
-// New returns the handlers. It resolves missing and optional dependencies.
-func New(deps Deps) *Handlers {
-	h := &Handlers{deps: deps}
-	h.driller, _ = deps.Backups.(Driller)
-	return h
-}
+// New returns the handlers.
+func New(deps Deps) *Handlers { return &Handlers{deps: deps} }

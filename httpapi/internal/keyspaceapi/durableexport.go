@@ -16,13 +16,6 @@ import (
 // exportLineBytes is about the size of the keys and values in one line.
 const exportLineBytes = 512 << 10
 
-// durableShards is a [Keys] that reads the entries of a shard in the order of their durable keys.
-type durableShards interface {
-	ReadDurableShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
-}
-
-var _ durableShards = (*store.Store)(nil)
-
 func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, keys Keys) error {
 	k, err := keys.Keyspace(ctx, c.Param("keyspace"))
 	if err != nil {
@@ -31,15 +24,12 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 	if err := checkDurableData(k); err != nil {
 		return err
 	}
-	if h.keys.bulk == nil {
-		return api.Unavailable(c.Node() + " has no store")
-	}
 
 	prefix := c.Query.Get("prefix")
-	x := &export{keys: keys, read: h.keys.bulk.ReadShard}
+	x := &export{keys: keys, read: keys.ReadShard}
 	a := assembler{gatherer: entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}}
-	if h.keys.durable != nil && c.Cluster().State().Level() >= fsm.LevelProducts { // a shard may be larger than memory from then on
-		x.read, x.prefix = h.keys.durable.ReadDurableShard, prefix
+	if c.Cluster().State().Level() >= fsm.LevelProducts { // a shard may be larger than memory from then on
+		x.read, x.prefix = keys.ReadDurableShard, prefix
 		a.isOrdered = true
 	}
 

@@ -32,37 +32,10 @@ type Deps struct {
 }
 
 // Handlers serves the routes of this package.
-type Handlers struct {
-	deps Deps
+type Handlers struct{ deps Deps }
 
-	// The optional features of Keys. Each is nil if Keys lacks it.
-	awaiter     keyAwaiter
-	batches     batchKeys
-	binary      binaryDeleter
-	buffers     bufferReserver
-	bulk        bulkKeys
-	durable     durableShards
-	recovery    emptyCounter
-	resharder   resharder
-	usage       usageReporter
-	recentUsage recentUsageReporter
-}
-
-// New returns the handlers. It resolves missing and optional dependencies.
-func New(deps Deps) *Handlers {
-	h := &Handlers{deps: deps}
-	h.awaiter, _ = deps.Keys.(keyAwaiter)
-	h.batches, _ = deps.Keys.(batchKeys)
-	h.binary, _ = deps.Keys.(binaryDeleter)
-	h.buffers, _ = deps.Keys.(bufferReserver)
-	h.bulk, _ = deps.Keys.(bulkKeys)
-	h.durable, _ = deps.Keys.(durableShards)
-	h.recovery, _ = deps.Keys.(emptyCounter)
-	h.resharder, _ = deps.Keys.(resharder)
-	h.usage, _ = deps.Keys.(usageReporter)
-	h.recentUsage, _ = deps.Keys.(recentUsageReporter)
-	return h
-}
+// New returns the handlers.
+func New(deps Deps) *Handlers { return &Handlers{deps: deps} }
 
 // withJobs returns a handler, or one that refuses the request if the node has no store.
 func (h *Handlers) withJobs(handle api.Handler) api.Handler {
@@ -74,5 +47,5 @@ func (h *Handlers) withJobs(handle api.Handler) api.Handler {
 
 // Collectors returns the metrics of shards and reshards. A scrape ends with ctx.
 func (h *Handlers) Collectors(ctx context.Context, cluster api.Cluster) []prometheus.Collector {
-	return []prometheus.Collector{shardCollector{cluster}, reshardCollector{ctx, cluster, h.resharder}}
+	return []prometheus.Collector{shardCollector{cluster}, reshardCollector{ctx, cluster, h.deps.Keys}}
 }

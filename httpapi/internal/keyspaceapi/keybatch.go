@@ -12,13 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// batchKeys is a [Keys] that writes many keys at once.
-type batchKeys interface {
-	PutMany(ctx context.Context, keyspace string, puts []store.Put, condition *uint64) []error
-}
-
-var _ batchKeys = (*store.Store)(nil)
-
 func (h *Handlers) keyBatchRoute() *api.Route {
 	return &api.Route{
 		ID: "import-keys", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/import", Tag: "keys",
@@ -32,7 +25,7 @@ func (h *Handlers) importKeys(ctx context.Context, c *api.Call, keys Keys) error
 	if err != nil {
 		return err
 	}
-	if h.batches == nil || c.Cluster().State().Level() < fsm.LevelOperations {
+	if c.Cluster().State().Level() < fsm.LevelOperations {
 		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot write batches of keys until every node is upgraded").WithHint("write the keys one by one")
 	}
 
@@ -53,7 +46,7 @@ func (h *Handlers) importKeys(ctx context.Context, c *api.Call, keys Keys) error
 	}
 
 	var result client.KeyBatchResult
-	for k, err := range h.batches.PutMany(ctx, c.Param("keyspace"), puts, condition) {
+	for k, err := range keys.PutMany(ctx, c.Param("keyspace"), puts, condition) {
 		switch {
 		case err == nil:
 			result.Written++

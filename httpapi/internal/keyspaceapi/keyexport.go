@@ -16,22 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// bulkKeys is a [Keys] that reads whole shards, and writes keys that are not text.
-type bulkKeys interface {
-	ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
-	PutBinary(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error)
-}
-
-// binaryDeleter is a [Keys] that deletes keys that are not text.
-type binaryDeleter interface {
-	DeleteBinary(ctx context.Context, keyspace, key string, condition *uint64) (store.Value, error)
-}
-
-var (
-	_ bulkKeys      = (*store.Store)(nil)
-	_ binaryDeleter = (*store.Store)(nil)
-)
-
 // KeyExportRoutes returns the routes that import and export keys.
 func (h *Handlers) KeyExportRoutes() []*api.Route {
 	return []*api.Route{h.keyBatchRoute(), {
@@ -51,7 +35,7 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "stores the durable keys of group %s, which cannot be exported as entries", k.Durable).
 			WithHint("use `paceline durable export %s`, or `paceline backup save`", k.Durable)
 	}
-	if h.bulk == nil || c.Cluster().State().Level() < fsm.LevelOperations {
+	if c.Cluster().State().Level() < fsm.LevelOperations {
 		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot export shards until every node is upgraded").WithHint("list the keys instead")
 	}
 
@@ -65,7 +49,7 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 			return out.WriteLines(append(line, '\n'))
 		}
 
-		x := &export{keys: keys, read: h.bulk.ReadShard, prefix: c.Query.Get("prefix"), endShard: func() error { return nil }}
+		x := &export{keys: keys, read: keys.ReadShard, prefix: c.Query.Get("prefix"), endShard: func() error { return nil }}
 		x.take = func(entries []*store.Entry) error { return send(exportPage(entries)) }
 		if err := x.run(out.Ctx, k); err != nil { // as a line, because a client would repeat a request that has waited long enough
 			return send(client.ExportPage{Problem: c.Problem(err)})
@@ -157,27 +141,27 @@ func encodableTime(t time.Time) time.Time {
 }
 
 // putEncodedKey writes the key of the path, which keyEncoding may declare as encoded.
-func (h *Handlers) putEncodedKey(ctx context.Context, c *api.Call, keys Keys, value []byte, ttl time.Duration, condition *uint64) (store.Value, error) {
+func putEncodedKey(ctx context.Context, c *api.Call, keys Keys, value []byte, ttl time.Duration, condition *uint64) (store.Value, error) {
 	key, err := decodedKey(c)
 	if err != nil {
 		return store.Value{}, err
 	}
-	if h.bulk == nil || !c.Query.Has("keyEncoding") {
+	if !c.Query.Has("keyEncoding") {
 		return keys.Put(ctx, c.Param("keyspace"), key, value, ttl, condition)
 	}
-	return h.bulk.PutBinary(ctx, c.Param("keyspace"), key, value, ttl, condition)
+	return keys.PutBinary(ctx, c.Param("keyspace"), key, value, ttl, condition)
 }
 
-// deleteEncodedKey is [Handlers.putEncodedKey] for a deletion.
-func (h *Handlers) deleteEncodedKey(ctx context.Context, c *api.Call, keys Keys, condition *uint64) (store.Value, error) {
+// deleteEncodedKey is [putEncodedKey] for a deletion.
+func deleteEncodedKey(ctx context.Context, c *api.Call, keys Keys, condition *uint64) (store.Value, error) {
 	key, err := decodedKey(c)
 	if err != nil {
 		return store.Value{}, err
 	}
-	if h.binary == nil || !c.Query.Has("keyEncoding") {
+	if !c.Query.Has("keyEncoding") {
 		return keys.Delete(ctx, c.Param("keyspace"), key, condition)
 	}
-	return h.binary.DeleteBinary(ctx, c.Param("keyspace"), key, condition)
+	return keys.DeleteBinary(ctx, c.Param("keyspace"), key, condition)
 }
 
 func decodedKey(c *api.Call) (string, error) {

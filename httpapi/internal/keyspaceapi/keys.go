@@ -35,10 +35,29 @@ type Keys interface {
 	Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error)
 	// Behind returns for each node in how many shards of a keyspace it is not known to have all writes yet.
 	Behind(ctx context.Context, keyspace uint64) map[string]int
-	// Recover gives shards that nobody can serve to the stores that have most of them.
-	Recover(ctx context.Context, keyspace string, acceptLoss bool) (recovered int, err error)
+	// RecoverAndReport gives shards that nobody can serve to the stores that have most of them.
+	RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
 	// Salvage reports what the damaged stores cannot bring back, and may accept that loss.
 	Salvage(ctx context.Context, acceptLoss bool) (store.Salvage, error)
+	// Await returns when the key may no longer have the revision, or when ctx ends.
+	Await(ctx context.Context, keyspace, key string, revision uint64)
+
+	// PutBinary and DeleteBinary accept keys that are not text.
+	PutBinary(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error)
+	DeleteBinary(ctx context.Context, keyspace, key string, condition *uint64) (store.Value, error)
+	// PutMany returns an error for each put.
+	PutMany(ctx context.Context, keyspace string, puts []store.Put, condition *uint64) []error
+	// ReadShard reads a whole shard at one moment. ReadDurableShard does so in the order of its durable keys.
+	ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
+	ReadDurableShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
+
+	// Usage asks all nodes for the size of a keyspace. RecentUsage asks none, and returns nil if the store is closed.
+	Usage(ctx context.Context, keyspace string) (store.Usage, error)
+	RecentUsage() map[string]store.Usage
+	// ReserveBuffer waits until the node has the memory to read a large value.
+	ReserveBuffer(ctx context.Context) (release func())
+
+	resharder
 }
 
 // KeyRoutes returns the routes of keys and values.
@@ -73,7 +92,7 @@ func (h *Handlers) KeyRoutes() []*api.Route {
 				{Name: "limit", Kind: "integer", Least: 1, ByDefault: usualTop, Doc: "Maximum number of shards; 20 by default."},
 			}},
 		{ID: "recover-keyspace", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/recover", Tag: tag, Summary: "Recover shards whose replicas are lost, using the newest remaining data",
-			Access: api.Admin, Answer: client.Recovered{}, Handle: h.withKeys(h.recoverKeyspace),
+			Access: api.Admin, Answer: client.Recovered{}, Handle: h.withKeys(recoverKeyspace),
 			Query: []api.Param{{Name: "acceptLoss", Kind: "boolean", Doc: "Recover even if unreachable nodes may hold newer data. A shard without a surviving replica comes back empty."}}},
 		{ID: "salvage-stores", Method: http.MethodPost, Path: "/v1/stores/salvage", Tag: tag, Summary: "Report what damaged stores have lost, or accept that loss so that they open",
 			Access: api.Admin, Noted: true, Answer: client.Salvage{}, Handle: h.withKeys(salvageStores),
@@ -179,7 +198,7 @@ func (h *Handlers) putKey(ctx context.Context, c *api.Call, keys Keys) error {
 	if err != nil {
 		return err
 	}
-	v, err := h.putEncodedKey(ctx, c, keys, body, ttl, condition)
+	v, err := putEncodedKey(ctx, c, keys, body, ttl, condition)
 	if err != nil {
 		return err
 	}
@@ -197,7 +216,7 @@ func (h *Handlers) deleteKey(ctx context.Context, c *api.Call, keys Keys) error 
 	if err != nil {
 		return err
 	}
-	v, err := h.deleteEncodedKey(ctx, c, keys, condition)
+	v, err := deleteEncodedKey(ctx, c, keys, condition)
 	if err != nil {
 		return err
 	}
@@ -208,27 +227,12 @@ func (h *Handlers) deleteKey(ctx context.Context, c *api.Call, keys Keys) error 
 	return c.Empty(http.StatusNoContent)
 }
 
-// emptyCounter is a [Keys] that also reports how many recovered shards came back empty, and may have lost data.
-type emptyCounter interface {
-	RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
-}
-
-var _ emptyCounter = (*store.Store)(nil)
-
-func (h *Handlers) recoverKeyspace(ctx context.Context, c *api.Call, keys Keys) error {
-	if h.recovery != nil {
-		r, err := h.recovery.RecoverAndReport(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
-		if err != nil {
-			return err
-		}
-		return c.JSON(http.StatusOK, client.Recovered{Shards: r.Shards, Empty: &r.Empty, Lost: &r.Lost})
-	}
-
-	n, err := keys.Recover(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
+func recoverKeyspace(ctx context.Context, c *api.Call, keys Keys) error {
+	r, err := keys.RecoverAndReport(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
 	if err != nil {
 		return err
 	}
-	return c.JSON(http.StatusOK, client.Recovered{Shards: n})
+	return c.JSON(http.StatusOK, client.Recovered{Shards: r.Shards, Empty: &r.Empty, Lost: &r.Lost})
 }
 
 func listKeys(ctx context.Context, c *api.Call, keys Keys) error {

@@ -236,7 +236,7 @@ func (h *Handlers) keyspaceStatus(c *api.Call) error {
 		}
 	}
 	h.addUsage(c, st, k)
-	st.Reshard = reshardStatus(c.Ctx, h.resharder, s, k)
+	st.Reshard = reshardStatus(c.Ctx, h.deps.Keys, s, k)
 	if k.IsReshardTarget() {
 		st.Explanation = k.Title() + ": " + st.Explanation
 	}

@@ -10,21 +10,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// usageReporter is implemented by [Keys] that know what a keyspace takes in memory.
-type usageReporter interface {
-	Usage(ctx context.Context, keyspace string) (store.Usage, error)
-}
-
-// recentUsageReporter is implemented by [Keys] that know that of all keyspaces, without asking other nodes.
-type recentUsageReporter interface {
-	RecentUsage() map[string]store.Usage
-}
-
-var (
-	_ usageReporter       = (*store.Store)(nil)
-	_ recentUsageReporter = (*store.Store)(nil)
-)
-
 func (h *Handlers) listKeyspaceUsage(c *api.Call) error {
 	p, s, err := c.StatePage()
 	if err != nil {
@@ -32,8 +17,8 @@ func (h *Handlers) listKeyspaceUsage(c *api.Call) error {
 	}
 
 	var usage map[string]store.Usage
-	if h.recentUsage != nil {
-		usage = h.recentUsage.RecentUsage()
+	if h.deps.Keys != nil {
+		usage = h.deps.Keys.RecentUsage()
 		if usage == nil {
 			return fsm.Errorf(fsm.Unavailable, "store", "", "of this node is closed").WithHint("ask another node")
 		}
@@ -53,11 +38,11 @@ func (h *Handlers) listKeyspaceUsage(c *api.Call) error {
 
 // addUsage adds the memory and the disk space of a keyspace and its nodes to a status, which is complete enough without it.
 func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keyspace) {
-	if h.usage == nil || k.HasOwners() {
+	if h.deps.Keys == nil || k.HasOwners() {
 		return
 	}
 
-	u, err := h.usage.Usage(c.Ctx, k.Name)
+	u, err := h.deps.Keys.Usage(c.Ctx, k.Name)
 	if err != nil {
 		return
 	}
@@ -77,18 +62,11 @@ func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keysp
 	}
 }
 
-// bufferReserver is implemented by [Keys] that limit how many large values a node reads at a time.
-type bufferReserver interface {
-	ReserveBuffer(ctx context.Context) (release func())
-}
-
-var _ bufferReserver = (*store.Store)(nil)
-
 // reserveBuffer waits until the node has the memory for the request's body, if that may be large.
 func (h *Handlers) reserveBuffer(ctx context.Context, c *api.Call) (release func()) {
 	length := c.Request().ContentLength
-	if h.buffers == nil || (length >= 0 && length < store.LargeRequest) {
+	if length >= 0 && length < store.LargeRequest {
 		return func() {}
 	}
-	return h.buffers.ReserveBuffer(ctx)
+	return h.deps.Keys.ReserveBuffer(ctx)
 }

@@ -9,14 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// keyAwaiter is a [Keys] that can wait for the change of a key.
-type keyAwaiter interface {
-	// Await returns when the key may no longer have the revision, or when ctx ends.
-	Await(ctx context.Context, keyspace, key string, revision uint64)
-}
-
-var _ keyAwaiter = (*store.Store)(nil)
-
 // blocksForKey reports whether a read of a key waits for a change.
 func blocksForKey(c *api.Call) bool {
 	namesRevision := api.HeaderLines(c.Request().Header, "If-None-Match") != ""
@@ -41,7 +33,7 @@ func (h *Handlers) awaitKey(c *api.Call, keys Keys) (store.Value, error) {
 	}
 
 	v, err := h.readKey(c, keys)
-	if err != nil || !hasKeyRevision(c, v.Revision) || wait == 0 || h.awaiter == nil {
+	if err != nil || !hasKeyRevision(c, v.Revision) || wait == 0 {
 		return v, err
 	}
 
@@ -54,7 +46,7 @@ func (h *Handlers) awaitKey(c *api.Call, keys Keys) (store.Value, error) {
 	defer done()
 
 	for err == nil && hasKeyRevision(c, v.Revision) && ctx.Err() == nil {
-		h.awaiter.Await(ctx, c.Param("keyspace"), c.Param("key"), v.Revision)
+		keys.Await(ctx, c.Param("keyspace"), c.Param("key"), v.Revision)
 		v, err = h.readKey(c, keys)
 
 		// The token may have been revoked, also during the read, or the node can no longer tell.

@@ -14,14 +14,12 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// resharder is implemented by [Keys] that can copy a keyspace into another layout.
+// resharder is the part of [Keys] that copies a keyspace into another layout.
 type resharder interface {
 	EstimateReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Layout) (store.ReshardEstimate, error)
 	CheckReshardsFit(ctx context.Context, st *fsm.State, nodeBytes int64, replicas map[string]int) error
 	ReshardProgress(ctx context.Context, st *fsm.State, k *fsm.Keyspace) (store.ReshardProgress, bool)
 }
-
-var _ resharder = (*store.Store)(nil)
 
 // reshardAttempts bounds how often a reshard is planned again because the keyspace has changed meanwhile.
 const reshardAttempts = 5
@@ -197,10 +195,10 @@ func (h *Handlers) estimateReshard(ctx context.Context, c *api.Call, change layo
 		return estimate, nil
 	}
 
-	if h.resharder == nil {
+	if h.deps.Keys == nil {
 		return estimate, fsm.Errorf(fsm.Unavailable, "node", c.Node(), "has no store that can reshard")
 	}
-	return h.resharder.EstimateReshard(ctx, k, change.to)
+	return h.deps.Keys.EstimateReshard(ctx, k, change.to)
 }
 
 // estimateBesideOthers also counts the memory that the reshards of other keyspaces still need.
@@ -214,11 +212,11 @@ func (h *Handlers) estimateBesideOthers(ctx context.Context, c *api.Call, change
 
 // checkReshardsFit is [store.Store.CheckReshardsFit] for reshards that each fit alone.
 func (h *Handlers) checkReshardsFit(ctx context.Context, c *api.Call, s *fsm.State, nodeBytes int64, replicas map[string]int) error {
-	if h.resharder == nil || nodeBytes == 0 {
+	if h.deps.Keys == nil || nodeBytes == 0 {
 		return nil
 	}
 
-	err := h.resharder.CheckReshardsFit(ctx, s, nodeBytes, replicas)
+	err := h.deps.Keys.CheckReshardsFit(ctx, s, nodeBytes, replicas)
 	if e, is := errors.AsType[*fsm.Error](err); is {
 		return e.WithHint("that includes other reshards and new replicas; make one change at a time, or %s", e.Hint)
 	}

@@ -25,7 +25,7 @@ func (h *Handlers) getReshard(c *api.Call) error {
 		return err
 	}
 
-	st := reshardStatus(c.Ctx, h.resharder, s, k)
+	st := reshardStatus(c.Ctx, h.deps.Keys, s, k)
 	if st == nil {
 		return fsm.Errorf(fsm.NotFound, "keyspace", k.Name, "has had no reshard")
 	}
@@ -76,7 +76,7 @@ func hasUnrecordedSplit(k *fsm.Keyspace) bool {
 
 // RunningReshards returns the progress of the reshards that are under way, by keyspace.
 func (h *Handlers) RunningReshards(ctx context.Context, s *fsm.State) map[string]*client.ReshardStatus {
-	return runningReshards(ctx, h.resharder, s)
+	return runningReshards(ctx, h.deps.Keys, s)
 }
 
 // runningReshards asks the stores about all reshards under way at once, and briefly: a status or a scrape is waiting.

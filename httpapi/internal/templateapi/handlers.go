@@ -18,19 +18,11 @@ type Deps struct {
 type Handlers struct {
 	deps             Deps
 	templateResource api.Resource[fsm.Template]
-
-	// The optional features of Images. Each is nil if Images lacks it.
-	privateImages  PrivateImages
-	inspector      ImageInspector
-	checkInspector HealthCheckInspector
 }
 
-// New returns the handlers. It resolves missing and optional dependencies.
+// New returns the handlers.
 func New(deps Deps) *Handlers {
 	h := &Handlers{deps: deps}
-	h.privateImages, _ = deps.Images.(PrivateImages)
-	h.inspector, _ = deps.Images.(ImageInspector)
-	h.checkInspector, _ = deps.Images.(HealthCheckInspector)
 	h.templateResource = h.newTemplateResource()
 	return h
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 )
 
-// Images knows what the tags of container images stand for.
+// Images resolves the tags of container images, and inspects the images.
 type Images interface {
 	// ResolveImage returns an image's reference with its digest.
 	ResolveImage(ctx context.Context, image string) (string, error)
-}
-
-// PrivateImages is an [Images] that can log in to registries.
-type PrivateImages interface {
 	// ResolvePrivateImage is ResolveImage with a secret that holds USER:PASSWORD for the image's registry.
 	ResolvePrivateImage(ctx context.Context, image string, login *fsm.Secret) (string, error)
+	// ImageVolumes returns the VOLUME paths of the image that a group runs with a template. known is false if no node can tell.
+	ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool)
+	// ImageHasHealthCheck reports whether the image that a group runs with a template is known to have one.
+	ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool
 }
 
 // prepareForDriver refuses a template that its driver cannot run, and adds the digest to its image's
@@ -86,10 +86,7 @@ func (h *Handlers) resolvePrivateImage(c *api.Call, s *fsm.State, t *fsm.Templat
 			WithHint("use a token with role %s, or specify the image by digest", api.Deployer)
 	}
 
-	if h.privateImages == nil {
-		return "", api.Unavailable(c.Node() + " cannot log in to registries; specify the image by digest")
-	}
-	return h.privateImages.ResolvePrivateImage(c.Ctx, t.Image, login)
+	return h.deps.Images.ResolvePrivateImage(c.Ctx, t.Image, login)
 }
 
 // sameRegistry reports whether two images are valid references to one registry.

@@ -13,18 +13,6 @@ import (
 // planImagesTimeout bounds the inspection of all images of a plan. Those that are left by then are not known.
 const planImagesTimeout = 3 * time.Second
 
-// ImageInspector is an [Images] that can look into images.
-type ImageInspector interface {
-	// ImageVolumes returns the VOLUME paths of the image that a group runs with a template. known is false if no node can tell.
-	ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool)
-}
-
-// HealthCheckInspector is an [ImageInspector] that can also find an image's HEALTHCHECK.
-type HealthCheckInspector interface {
-	// ImageHasHealthCheck reports whether the image that a group runs with a template is known to have one.
-	ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool
-}
-
 // DeployedImage reports on the image of a group that was just deployed; nil for other drivers.
 func (h *Handlers) DeployedImage(c *api.Call, g *fsm.Group) *client.ImageReport {
 	t, err := c.Cluster().State().TemplateAt(g.Template, g.Version)
@@ -59,11 +47,11 @@ func (h *Handlers) inspectPulledImage(ctx context.Context, group string, t *fsm.
 
 // InspectImage counts only a mount at the very path: the engine makes an anonymous volume also inside another mount.
 func (h *Handlers) InspectImage(ctx context.Context, group string, t *fsm.Template) *client.ImageReport {
-	if h.inspector == nil || t.Driver != fsm.DriverDocker {
+	if h.deps.Images == nil || t.Driver != fsm.DriverDocker {
 		return &client.ImageReport{}
 	}
 
-	declared, known := h.inspector.ImageVolumes(ctx, group, t)
+	declared, known := h.deps.Images.ImageVolumes(ctx, group, t)
 	report := &client.ImageReport{Known: known}
 	for _, path := range declared {
 		if !slices.Contains(t.MountPaths(), path) && !fsm.IsReservedMountPath(path) {
@@ -71,8 +59,8 @@ func (h *Handlers) InspectImage(ctx context.Context, group string, t *fsm.Templa
 		}
 	}
 
-	if known && h.checkInspector != nil && t.HealthCheck == nil && !t.ContainerOrDefault().ImageDefaults {
-		report.IgnoredHealthCheck = h.checkInspector.ImageHasHealthCheck(ctx, group, t)
+	if known && t.HealthCheck == nil && !t.ContainerOrDefault().ImageDefaults {
+		report.IgnoredHealthCheck = h.deps.Images.ImageHasHealthCheck(ctx, group, t)
 	}
 	return report
 }

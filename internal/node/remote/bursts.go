@@ -29,7 +29,7 @@ func (s *Samples) ServeDemand(proxy DemandSource) {
 	})
 }
 
-// CollectDemand implements [scaling.DemandCollector]. A node that does not respond only lowers the sums.
+// CollectDemand implements [scaling.Collector]. A node that does not respond only lowers the sums.
 func (s *Samples) CollectDemand(ctx context.Context) map[string]fsm.Burst {
 	sums := map[string]fsm.Burst{}
 	var list []scaling.MetricSample

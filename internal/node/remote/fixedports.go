@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // serveOwnPort responds with the purpose for which this node itself uses a port, or "". Unlike the ports of
@@ -78,14 +77,13 @@ func (p *Ports) stateFor(ctx context.Context, groups []fsm.PutGroup) *fsm.State 
 		_, err := s.TemplateAt(put.Group.Template, put.Group.Version)
 		return put.Group.Version == 0 || err != nil
 	}
-	reader, canRead := p.cluster.(optional.StrongReader)
-	if !canRead || !slices.ContainsFunc(groups, isUncertain) {
+	if !slices.ContainsFunc(groups, isUncertain) {
 		return s
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
 	defer cancel()
-	if newest, err := reader.StrongState(ctx); err == nil {
+	if newest, err := p.cluster.StrongState(ctx); err == nil {
 		return newest
 	}
 	return s

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/scaling/agent"
@@ -38,13 +37,6 @@ type loginRequest struct {
 
 // Images resolves the tag of an image on a node that has a Docker engine.
 type Images struct{ cluster Cluster }
-
-// The API finds these features by type assertion.
-var (
-	_ httpapi.PrivateImages        = (*Images)(nil)
-	_ httpapi.ImageInspector       = (*Images)(nil)
-	_ httpapi.HealthCheckInspector = (*Images)(nil)
-)
 
 // NewImages returns the client.
 func NewImages(c Cluster) *Images { return &Images{cluster: c} }
@@ -78,7 +70,7 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 	return i.ResolvePrivateImage(ctx, image, nil)
 }
 
-// ResolvePrivateImage implements [httpapi.PrivateImages]. A local image on any node comes before the registry's.
+// ResolvePrivateImage implements [httpapi.Images]. A local image on any node comes before the registry's.
 func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *fsm.Secret) (string, error) {
 	var nodes, down []string
 	for name, row := range i.cluster.State().Nodes.All() {

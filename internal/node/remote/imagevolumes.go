@@ -38,12 +38,12 @@ func (i *Images) serveInspection[T any](c rpc.Call[inspectRequest, T], inspect I
 	})
 }
 
-// ImageVolumes implements [httpapi.ImageInspector].
+// ImageVolumes implements [httpapi.Images].
 func (i *Images) ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool) {
 	return i.inspectImage(ctx, callImageVolumes, group, t)
 }
 
-// ImageHasHealthCheck implements [httpapi.HealthCheckInspector].
+// ImageHasHealthCheck implements [httpapi.Images].
 func (i *Images) ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool {
 	has, _ := i.inspectImage(ctx, callImageCheck, group, t)
 	return has

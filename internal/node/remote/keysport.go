@@ -6,12 +6,11 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // reservations decides, for one command, which ports of the nodes its groups may not have.
 type reservations struct {
-	cluster Cluster
+	cluster PortsCluster
 	written []fsm.PutGroup
 }
 
@@ -25,11 +24,7 @@ func (r reservations) reserves(ctx context.Context, use string) (bool, error) {
 		return true, nil
 	}
 
-	reader, canRead := r.cluster.(optional.StrongReader)
-	if !canRead {
-		return true, nil
-	}
-	newest, err := reader.StrongState(ctx)
+	newest, err := r.cluster.StrongState(ctx)
 	if err != nil {
 		return false, err
 	}

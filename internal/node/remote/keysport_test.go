@@ -35,7 +35,7 @@ func TestTheKeysPortIsFreeWhileNoInstanceMayUseIt(t *testing.T) {
 			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 			c.Node(fsm.Node{Name: "n2"})
 			remote.NewPorts(w).Serve(keysListener{port: port}, keysListener{})
-			admit := func(cluster remote.Cluster, others ...fsm.PutGroup) error {
+			admit := func(cluster remote.PortsCluster, others ...fsm.PutGroup) error {
 				apply := fsm.ApplyDescriptions{Templates: []fsm.PutTemplate{template}, Groups: append([]fsm.PutGroup{{Group: g}}, others...)}
 				_, err := remote.NewPorts(cluster).Admit(t.Context(), apply)
 				return err

@@ -29,7 +29,7 @@ func TestFixedPortsOfNodes(t *testing.T) {
 	group := fsm.PutGroup{Group: fsm.Group{Name: "pay", Template: "pay", MaxSize: 1}}
 	w, c := newWire(), fsmtest.New()
 	remote.NewPorts(w).Serve(local{}, nil) // a node without a proxy
-	wantRefusal := func(name string, cluster remote.Cluster, cmd fsm.Command, want bool) {
+	wantRefusal := func(name string, cluster remote.PortsCluster, cmd fsm.Command, want bool) {
 		t.Helper()
 		_, err := remote.NewPorts(cluster).Admit(t.Context(), cmd)
 		if (err != nil) != want || (want && !strings.Contains(err.Error(), "node n2 uses it for its API")) {

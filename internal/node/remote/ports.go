@@ -83,14 +83,21 @@ type Listeners interface {
 	PortHost(internal bool) (host string, opens bool)
 }
 
+// PortsCluster is what [Ports] needs of the cluster.
+type PortsCluster interface {
+	Cluster
+	// StrongState returns a state with every committed change.
+	StrongState(ctx context.Context) (*fsm.State, error)
+}
+
 // Ports asks all nodes whether they can open the ports of services.
 type Ports struct {
-	cluster Cluster
+	cluster PortsCluster
 	own     Listeners // set by Serve
 }
 
 // NewPorts returns the client.
-func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
+func NewPorts(c PortsCluster) *Ports { return &Ports{cluster: c} }
 
 // Serve responds with the reasons why this node cannot open ports. The opener is nil on a node
 // without a proxy, where no service has a port.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
-	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -12,8 +11,6 @@ import (
 type ReadingSource interface {
 	Readings() map[string]*canary.Reading
 }
-
-var _ scaling.Meters = (*Tallies)(nil)
 
 // ServeReadings responds with the readings of this node's proxy, which is nil if it has none.
 func (t *Tallies) ServeReadings(source ReadingSource) {
@@ -25,7 +22,7 @@ func (t *Tallies) ServeReadings(source ReadingSource) {
 	})
 }
 
-// Readings implements [scaling.Meters]. A node that does not respond is left out, which only means less evidence.
+// Readings implements [scaling.Proxies]. A node that does not respond is left out, which only means less evidence.
 func (t *Tallies) Readings(ctx context.Context, take func(readings map[string]*canary.Reading)) {
 	for _, readings := range callReadings.Gather(ctx, t.cluster, rpc.None{}) {
 		take(readings)

@@ -32,10 +32,12 @@ type ClockCluster interface {
 	Now() time.Time
 }
 
-// TrafficCounter reports the requests that a proxy has counted, and the instances that it has ejected.
+// TrafficCounter reports the requests that a proxy has counted, those that wait, and the instances that it has ejected.
 type TrafficCounter interface {
 	Counts(visit func(group, instance string, c proxy.Count))
 	Ejections(visit func(group, instance, why string, age time.Duration))
+	Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool
+	Pending(visit func(group string, requests int))
 }
 
 // Traffic records the traffic of this node, and adds up that of all nodes.

@@ -2,21 +2,11 @@ package remote
 
 import (
 	"math"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
-
-// demandSource is a [TrafficCounter] that also knows how many requests wait.
-type demandSource interface {
-	Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool
-	Pending(visit func(group string, requests int))
-}
-
-var _ demandSource = (*proxy.Proxy)(nil)
 
 // Samples returns this node's recent traffic for a diagnosis. The caller must not change it.
 func (t *Traffic) Samples() []diagnosis.Sample {
@@ -36,9 +26,8 @@ func (t *Traffic) recordSample(number int64) {
 
 	sample := sampleOf(steps[0])
 	addUnserved(sample, steps[0], t.cluster.State())
-	source, hasDemand := t.proxy.(demandSource)
-	if hasDemand {
-		addDemand(sample, source)
+	if t.proxy != nil {
+		addDemand(sample, t.proxy)
 	}
 
 	samples := diagnosis.AppendSample(t.Samples(), sample)
@@ -65,7 +54,7 @@ func addUnserved(sample diagnosis.Sample, step history.Step, s *fsm.State) {
 
 // addDemand adds unfinished requests to a sample: each group's waiting ones, and the pending ones of a group that has
 // completed no request in this step.
-func addDemand(sample diagnosis.Sample, source demandSource) {
+func addDemand(sample diagnosis.Sample, source TrafficCounter) {
 	source.Demand(history.Length, func(group string, _, waiting float64) {
 		f := sample.Groups[group]
 		f.Waiting = uint64(math.Round(waiting))

@@ -49,6 +49,8 @@ func (w *wire) CallFiles(ctx context.Context, node, method string, request []byt
 	return w.Call(ctx, node, method, request)
 }
 
+func (w *wire) StrongState(context.Context) (*fsm.State, error) { return w.State(), nil }
+
 // local is everything that n2 responds from.
 type local struct{}
 

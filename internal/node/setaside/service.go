@@ -10,7 +10,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/setaside/keydiff"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
@@ -29,8 +28,8 @@ const changeTimeout = 25 * time.Second
 type Cluster interface {
 	rpc.Cluster
 	rpc.Server
-	optional.FilesCaller
-	optional.StrongReader
+	CallFiles(ctx context.Context, node, method string, request []byte) ([]byte, error)
+	StrongState(ctx context.Context) (*fsm.State, error)
 	Now() time.Time
 }
 

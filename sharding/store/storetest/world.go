@@ -112,7 +112,7 @@ func NewAt(t *testing.T, level int, commands store.Commands, names ...string) *W
 	c := sharding.NewCoordinator(w, slog.New(slog.DiscardHandler))
 	c.LimitByMemory(w)
 	w.jobs.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
-	w.jobs.Go(func() { _ = c.ReplaceLostLeaders(w)(ctx, fsmtest.Term) })
+	w.jobs.Go(func() { _ = c.ReplaceLostLeaders(w, SilentPeers{})(ctx, fsmtest.Term) })
 	w.jobs.Go(func() { w.runReshards(ctx) })
 	return w
 }
@@ -150,12 +150,12 @@ func (w *World) Nodes() map[string]*Node {
 	return maps.Clone(w.nodes)
 }
 
-// Serves implements [sharding.Stores].
-func (w *World) Serves(ctx context.Context, node string) bool {
+// Probe implements [sharding.Stores]. A closed store counts as one that does not respond.
+func (w *World) Probe(ctx context.Context, node string) (serves, isClosed bool) {
 	for _, n := range w.Nodes() {
-		return n.Store.Serves(ctx, node)
+		return n.Store.Serves(ctx, node), false
 	}
-	return false
+	return false, false
 }
 
 // IsChecked asks a node whether it has compared its replicas with others since it started.
