@@ -68,13 +68,13 @@ func withThirdDisk(t *testing.T, test func(*testing.T, limited, *atomic.Int64)) 
 	k := fsm.Keyspace{Name: "orders", Shards: shards}
 	withLimits(t, k, []int64{0, 0, 0}, func(t *testing.T, w limited) {
 		disk := w.Kill("n3")
-		disk.Free = new(atomic.Int64)
-		disk.Free.Store(1 << 40)
+		disk.FreeBytes = new(atomic.Int64)
+		disk.FreeBytes.Store(1 << 40)
 		w.Start("n3", disk)
 		w.Until("n3 is back", func() bool { return settled(w.World, "orders", "n3") })
 		pass(time.Minute)
 
-		test(t, w, disk.Free)
+		test(t, w, disk.FreeBytes)
 	})
 }
 
@@ -109,12 +109,12 @@ func TestRefusedCopyKeepsNoTombstonesInAFullNode(t *testing.T) {
 	withLimits(t, oneShard, []int64{4 * mib}, func(t *testing.T, w limited) {
 		w.write("orders", "k", 220, 0)
 
-		disk := &storetest.Disk{Free: new(atomic.Int64)}
-		disk.Free.Store(1 << 40)
+		disk := &storetest.Disk{FreeBytes: new(atomic.Int64)}
+		disk.FreeBytes.Store(1 << 40)
 		w.addReplica(oneShard, disk)
 		slowNetwork(w.World, func(bytes int) time.Duration { return time.Duration(bytes) * time.Microsecond })
 		w.Until("the copy has begun", func() bool { return w.held("n2").Bytes > 0 })
-		disk.Free.Store(0)
+		disk.FreeBytes.Store(0)
 		pass(3 * time.Second)
 
 		w.delete("k", 5)
@@ -152,13 +152,13 @@ func TestFullStoreKeepsItsShardsDuringAnUpgrade(t *testing.T) {
 		w := limited{storetest.NewAt(t, fsm.LevelCanaries, nil, "n1", "n2"), t}
 		defer w.Close()
 
-		disk := &storetest.Disk{Free: new(atomic.Int64)}
-		disk.Free.Store(1 << 40)
+		disk := &storetest.Disk{FreeBytes: new(atomic.Int64)}
+		disk.FreeBytes.Store(1 << 40)
 		w.Start("n3", disk)
 		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
 		w.Until("the keyspace has settled", func() bool { return settled(w.World, "orders", "n3") })
 
-		disk.Free.Store(0)
+		disk.FreeBytes.Store(0)
 		pass(2 * time.Second)
 		before := w.State().Revision()
 		w.write("orders", "k", 50, 0)

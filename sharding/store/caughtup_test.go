@@ -120,11 +120,11 @@ func TestUnobtainableShardsDoNotDelayReadiness(t *testing.T) {
 			w.Start("n3", &storetest.Disk{})
 		},
 		"its disk is full": func(w *storetest.World) {
-			w.Start("n3", &storetest.Disk{Free: new(atomic.Int64)})
+			w.Start("n3", &storetest.Disk{FreeBytes: new(atomic.Int64)})
 			setConditions(w, "n3", fsm.ConditionStoreFull)
 		},
 		"its disk is full, at a level without conditions": func(w *storetest.World) {
-			w.Start("n3", &storetest.Disk{Free: new(atomic.Int64)})
+			w.Start("n3", &storetest.Disk{FreeBytes: new(atomic.Int64)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

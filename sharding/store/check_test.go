@@ -139,9 +139,11 @@ type slowReplay struct {
 	wait func(at uint64)
 }
 
-func (l slowReplay) Read(at uint64) ([]byte, error) {
-	l.wait(at)
-	return l.Disk.Read(at)
+func (l slowReplay) Replay(take func(at uint64, record []byte) error) error {
+	return l.Disk.Replay(func(at uint64, record []byte) error {
+		l.wait(at)
+		return take(at, record)
+	})
 }
 
 func TestShardWaitsWhileAnOpeningStoreMakesProgress(t *testing.T) {

@@ -235,7 +235,7 @@ func (c *cohort) call(ctx context.Context, node string, q *pullRequest) []byte {
 
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
-	raw, err := bulkCall(c.e.cluster)(ctx, node, callPull, q.encode())
+	raw, err := c.e.cluster.CallFiles(ctx, node, callPull, q.encode())
 	if err != nil {
 		c.e.log.Debug("cannot pull keys for a reshard", "keyspace", c.k.Name, "from", node, "error", err)
 		return nil

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
@@ -70,12 +70,7 @@ func (s *Store) DiskIsFull() bool {
 
 // free returns how many more bytes the log can take, if that is known.
 func (d *diskSpace) free() (free int64, known bool) {
-	log, is := d.e.disk.(optional.BoundedLog)
-	if !is {
-		return 0, false
-	}
-
-	free, err := log.Free()
+	free, err := d.e.disk.Free()
 	return free, err == nil
 }
 
@@ -141,7 +136,7 @@ func (d *diskSpace) errOvertaken(kind fsm.Kind, freedBefore int64) error {
 
 // run measures the disk until ctx ends.
 func (d *diskSpace) run(ctx context.Context) {
-	if _, is := d.e.disk.(optional.BoundedLog); !is {
+	if _, err := d.e.disk.Free(); errors.Is(err, errors.ErrUnsupported) {
 		return
 	}
 

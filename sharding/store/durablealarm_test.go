@@ -551,7 +551,7 @@ func TestFullStoreKeepsDeletionsAndAlarmsGoing(t *testing.T) {
 			k.QuotaMiB = 1
 			b.Must(fsm.PutKeyspace{Keyspace: k})
 		}},
-		"disk": {&storetest.Disk{Free: free}, func(*bells) { free.Store(0) }},
+		"disk": {&storetest.Disk{FreeBytes: free}, func(*bells) { free.Store(0) }},
 	}
 
 	for name, way := range ways {

@@ -170,7 +170,7 @@ func openEngine(cfg Config, h hook, disk Log, progress *atomic.Uint64) (*engine,
 	e.setAside = cfg.copySaver()
 	e.lineage = newLineage()
 	e.seen.Store(fsm.NewState())
-	err := replayLog(disk, func(at uint64, record []byte) error {
+	err := disk.Replay(func(at uint64, record []byte) error {
 		progress.Add(1)
 		if err := e.replay(record, at); err != nil {
 			return fmt.Errorf("reading record %d of the store: %w", at, err)

@@ -15,7 +15,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -175,9 +174,7 @@ func (er *eraser) mark(ctx context.Context, p *erasePass) error {
 	if err := er.e.writer.flush(ctx); err != nil {
 		return err
 	}
-	if log, is := er.e.disk.(optional.SegmentedLog); is {
-		log.EndSegment()
-	}
+	er.e.disk.EndSegment()
 	p.mark = er.e.cleaner.markLog()
 
 	p.shards = len(er.needing(p.mark))

@@ -181,7 +181,7 @@ func TestErasedValuesLeaveTheFiles(t *testing.T) {
 	for _, disk := range disks {
 		dir := t.TempDir()
 		dirs = append(dirs, dir)
-		disk.OpenLog = func() (store.Log, error) { return wal.OpenRecords(dir) }
+		disk.OpenLog = func() (store.Log, error) { return wal.PrepareRecords(dir) }
 	}
 
 	withSecrets(t, disks, func(t *testing.T, w erasing) {
@@ -424,16 +424,16 @@ func TestErasureOfNamesDoesNotDelayTheDailyPass(t *testing.T) {
 
 func TestErasureWaitsForDiskSpace(t *testing.T) {
 	disks := threeDisks()
-	disks[1].Free = new(atomic.Int64)
-	disks[1].Free.Store(1 << 30)
+	disks[1].FreeBytes = new(atomic.Int64)
+	disks[1].FreeBytes.Store(1 << 30)
 
 	withSecrets(t, disks, func(t *testing.T, w erasing) {
 		w.deleteAlice()
-		disks[1].Free.Store(40 * mib)
+		disks[1].FreeBytes.Store(40 * mib)
 		w.wantWaiting("id", "n2", "40 MiB free")
 		w.wantSecrets(secrets, disks[1])
 
-		disks[1].Free.Store(1 << 30)
+		disks[1].FreeBytes.Store(1 << 30)
 		w.erase("id")
 		w.wantSecrets(nil, disks...)
 	})

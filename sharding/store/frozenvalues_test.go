@@ -119,8 +119,8 @@ func (w *large) makeGarbage() {
 func forEachShardsReader(t *testing.T, test func(t *testing.T, w *large, read shardsReader)) {
 	for name, read := range shardsReaders {
 		t.Run(name, func(t *testing.T) {
-			disk := &storetest.Disk{SpareLog: 1, Free: new(atomic.Int64)}
-			disk.Free.Store(1 << 40)
+			disk := &storetest.Disk{SpareLog: 1, FreeBytes: new(atomic.Int64)}
+			disk.FreeBytes.Store(1 << 40)
 			withLargeValues(t, []*storetest.Disk{disk}, func(t *testing.T, w *large) { test(t, w, read) })
 		})
 	}
@@ -152,7 +152,7 @@ func TestFrozenLargeValuesGiveWayToAPressedDisk(t *testing.T) {
 		frozen := maps.Clone(w.values)
 		got, err := w.readValues(read, func() {
 			w.makeGarbage()
-			w.disks[0].Free.Store(90 * mib)
+			w.disks[0].FreeBytes.Store(90 * mib)
 			w.awaitShortLogs()
 		})
 
@@ -208,8 +208,8 @@ func TestFrozenLargeValueThatIsLostFailsItsReader(t *testing.T) {
 func TestCopyOfLargeValuesHoldsTheLogUnlessTheDiskIsPressed(t *testing.T) {
 	for name, isPressed := range map[string]bool{"free": false, "pressed": true} {
 		t.Run(name, func(t *testing.T) {
-			disk := &storetest.Disk{SpareLog: 1, Free: new(atomic.Int64)}
-			disk.Free.Store(1 << 40)
+			disk := &storetest.Disk{SpareLog: 1, FreeBytes: new(atomic.Int64)}
+			disk.FreeBytes.Store(1 << 40)
 			withLargeValues(t, []*storetest.Disk{disk}, func(t *testing.T, w *large) {
 				stuck := make(chan struct{})
 				resume := sync.OnceFunc(func() { close(stuck) })
@@ -227,7 +227,7 @@ func TestCopyOfLargeValuesHoldsTheLogUnlessTheDiskIsPressed(t *testing.T) {
 				w.makeGarbage()
 				w.makeGarbage()
 				if isPressed {
-					disk.Free.Store(90 * mib)
+					disk.FreeBytes.Store(90 * mib)
 				}
 				w.force("first")
 				pass(10 * time.Second)
@@ -235,7 +235,7 @@ func TestCopyOfLargeValuesHoldsTheLogUnlessTheDiskIsPressed(t *testing.T) {
 					t.Errorf("the copy has begun at record %d, and the log begins at %d", frozenAt, first)
 				}
 
-				disk.Free.Store(1 << 40)
+				disk.FreeBytes.Store(1 << 40)
 				resume()
 				w.awaitSettled()
 				w.wantIntact()

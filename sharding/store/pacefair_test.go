@@ -86,8 +86,8 @@ func TestRefusedCopiesStarveNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := storetest.New(t, nil, "n1")
 		defer w.Close()
-		disk := &storetest.Disk{Free: new(atomic.Int64), MemoryLimit: 1 << 30}
-		disk.Free.Store(1 << 40)
+		disk := &storetest.Disk{FreeBytes: new(atomic.Int64), MemoryLimit: 1 << 30}
+		disk.FreeBytes.Store(1 << 40)
 		w.Start("n2", disk)
 
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64, Replicas: 2, MinInSync: 1}})
@@ -97,7 +97,7 @@ func TestRefusedCopiesStarveNoOther(t *testing.T) {
 		putValues(t, w, "cache", 100, 1)
 
 		lacksN2 := func(r fsm.Replicas) bool { return len(r.InSync) == 1 }
-		disk.Free.Store(0)
+		disk.FreeBytes.Store(0)
 		pass(5 * time.Second)
 		putValues(t, w, "orders", 400, 32<<10)
 

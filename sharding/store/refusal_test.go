@@ -18,8 +18,8 @@ func TestRefusalsDuringAPauseAreRepeatedSlowly(t *testing.T) {
 		w.write("orders", "k", 220, 0)
 
 		var calls atomic.Int64
-		disk := &storetest.Disk{Free: new(atomic.Int64)}
-		disk.Free.Store(1 << 40)
+		disk := &storetest.Disk{FreeBytes: new(atomic.Int64)}
+		disk.FreeBytes.Store(1 << 40)
 		w.Start("n3", disk)
 		slowNetwork(w.World, func(bytes int) time.Duration {
 			calls.Add(1)
@@ -28,7 +28,7 @@ func TestRefusalsDuringAPauseAreRepeatedSlowly(t *testing.T) {
 		keyspace.Replicas = 3
 		w.Must(fsm.PutKeyspace{Keyspace: keyspace})
 		w.Until("the copy has begun", func() bool { return w.held("n3").Bytes > 0 })
-		disk.Free.Store(0)
+		disk.FreeBytes.Store(0)
 		pass(3 * time.Second)
 
 		row, _ := w.State().ReplicasAt("orders", 0)

@@ -3,30 +3,9 @@ package store
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
-
-// replayLog passes each record of a log to take.
-func replayLog(disk Log, take func(at uint64, record []byte) error) error {
-	if log, is := disk.(optional.ReplayedLog); is {
-		return log.Replay(take)
-	}
-
-	first, last := disk.Bounds()
-	for at := first; at <= last && last > 0; at++ {
-		record, err := disk.Read(at)
-		if err != nil {
-			return fmt.Errorf("reading record %d of the store: %w", at, err)
-		}
-		if err := take(at, record); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 func (e *engine) replay(record []byte, at uint64) error {
 	switch {

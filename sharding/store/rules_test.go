@@ -29,7 +29,7 @@ var rules = []fsmtest.Rule{
 
 // erasureRules are those of ADR 132.
 var erasureRules = []fsmtest.Rule{
-	{Name: "a pass begins a new segment", File: "erase.go", With: "log.EndSegment()", Without: "_ = log"},
+	{Name: "a pass begins a new segment", File: "erase.go", With: "er.e.disk.EndSegment()", Without: ""},
 	{Name: "a pass waits for the commit", File: "erase.go", With: "fresh[leader] < s.Row().Version", Without: "false"},
 	{Name: "a pass waits for stale replicas", File: "erase.go", With: "isToSetAside || !slices.Contains(s.Row().InSync, er.e.number)", Without: "isToSetAside"},
 	{Name: "a pass waits for a reshard", File: "erase.go", With: "case k.IsResharding():", Without: "case false:"},

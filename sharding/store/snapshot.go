@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -117,15 +116,7 @@ func checkUnchanged(st *fsm.State, k *fsm.Keyspace) error {
 	return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was resharded, replaced or deleted meanwhile").WithHint("try again")
 }
 
-// bulkCall returns the way to call on the stream for large files if there is one, so that no client's request waits behind it.
-func bulkCall(c Cluster) func(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	if files, has := c.(optional.FilesCaller); has {
-		return files.CallFiles
-	}
-	return c.Call
-}
-
-// callBulk makes one call in that way.
+// callBulk makes one call on the stream for large files.
 func (s *Store) callBulk(ctx context.Context, node, method string, req []byte) (reply, error) {
 	if node == "" {
 		return reply{}, ErrNotSent
@@ -133,7 +124,7 @@ func (s *Store) callBulk(ctx context.Context, node, method string, req []byte) (
 
 	ctx, cancel := context.WithTimeout(ctx, bulkAttempt)
 	defer cancel()
-	raw, err := bulkCall(s.cfg.Cluster)(ctx, node, method, req)
+	raw, err := s.cfg.Cluster.CallFiles(ctx, node, method, req)
 	if err != nil {
 		return reply{}, err
 	}

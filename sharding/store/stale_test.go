@@ -299,11 +299,11 @@ func TestStaleReplicasYieldToTheMemoryLimit(t *testing.T) {
 func TestStaleReplicasYieldToAFullDisk(t *testing.T) {
 	withAbsence(t, orders, 4, func(t *testing.T, a absence) {
 		disk := a.leave()
-		disk.Free = new(atomic.Int64)
-		disk.Free.Store(1 << 40)
+		disk.FreeBytes = new(atomic.Int64)
+		disk.FreeBytes.Store(1 << 40)
 		a.comeBackDrained(disk)
 
-		disk.Free.Store(0)
+		disk.FreeBytes.Store(0)
 		pass(5 * time.Second)
 		if left := a.held("n3").Bytes; left != 0 {
 			t.Errorf("n3 still holds %d bytes", left)

@@ -32,6 +32,8 @@ type Cluster interface {
 	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
 	// CallData is Call on a way of its own, so that nothing stands before the data of shards.
 	CallData(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	// CallFiles is Call on the stream for large files, so that no client's request waits behind it.
+	CallFiles(ctx context.Context, node, method string, request []byte) ([]byte, error)
 	// Handle answers such requests.
 	Handle(method string, h func(ctx context.Context, req []byte) ([]byte, error))
 }
@@ -44,15 +46,25 @@ var (
 
 // Log is where a store keeps its records.
 type Log interface {
+	// Replay passes each record to take, which must not keep it. It is the first call.
+	Replay(take func(at uint64, record []byte) error) error
 	// Append puts records at the end. They are on the disk when it returns; after an error none is.
 	Append(records [][]byte) error
 	// Bounds returns the oldest and the newest record, 0 for none.
 	Bounds() (first, last uint64)
 	Read(at uint64) ([]byte, error)
+	// ReadPart reads a part of a record, without checking it.
+	ReadPart(at uint64, offset int, b []byte) error
+	// ReadCachedPart never waits for the disk.
+	ReadCachedPart(at uint64, offset int, b []byte) (isRead bool)
+	// EndSegment has the next append begin a new file.
+	EndSegment()
 	// DropBefore deletes older records, or some of them.
 	DropBefore(at uint64) error
 	// Size is what the log takes on the disk.
 	Size() int64
+	// Free returns how many more bytes the log can hold, or [errors.ErrUnsupported] if it can never tell.
+	Free() (int64, error)
 	Close() error
 }
 

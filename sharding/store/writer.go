@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/multi"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -39,7 +38,7 @@ type writer struct {
 	// grown gets a value each time that the log has grown by measureAfter bytes.
 	grown        chan struct{}
 	maxUnwritten int
-	// keepsEveryValue is that of an [optional.EagerLog].
+	// keepsEveryValue is that of an [EagerLog].
 	keepsEveryValue bool
 
 	mu      sync.Mutex
@@ -54,9 +53,14 @@ type writer struct {
 	expected int
 }
 
+// EagerLog is a test's [Log] that can have its store leave every value in it, also small ones and those of ordinary keyspaces.
+type EagerLog interface {
+	KeepsEveryValue() bool
+}
+
 func newWriter(log Log) *writer {
 	w := &writer{log: log, maxUnwritten: maxUnwritten, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
-	if eager, is := log.(optional.EagerLog); is {
+	if eager, is := log.(EagerLog); is {
 		w.keepsEveryValue = eager.KeepsEveryValue()
 	}
 	return w

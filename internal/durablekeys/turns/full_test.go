@@ -162,8 +162,8 @@ func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
 func (w *world) restartWithSpace(name string) *storetest.Disk {
 	w.nodes[name].stop()
 	disk := w.Kill(name)
-	disk.Free = new(atomic.Int64)
-	disk.Free.Store(1 << 40)
+	disk.FreeBytes = new(atomic.Int64)
+	disk.FreeBytes.Store(1 << 40)
 
 	w.start(name, disk)
 	pass(time.Minute)
@@ -175,7 +175,7 @@ func shrinkTo(disk *storetest.Disk, space int64) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		for ok := true; ok; ok = async.Sleep(ctx, 10*time.Millisecond) {
-			disk.Free.Store(space - disk.Size())
+			disk.FreeBytes.Store(space - disk.Size())
 		}
 	}()
 	return cancel

@@ -76,7 +76,7 @@ func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *
 		defer w.Close()
 		defer w.stopAll()
 		for _, name := range []string{"n1", "n2", "n3"} {
-			w.start(name, &storetest.Disk{SpareLog: 64 << 20, Free: &w.freeDisk})
+			w.start(name, &storetest.Disk{SpareLog: 64 << 20, FreeBytes: &w.freeDisk})
 		}
 
 		service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}

@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: helpers that know at most fsm.
-var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/durablekeys", "internal/shared/clockoffset", "internal/shared/optional", "internal/shared/rpc", "internal/shared/slowness", "internal/signin", "internal/sys", "internal/text"}
+var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/durablekeys", "internal/shared/clockoffset", "internal/shared/rpc", "internal/shared/slowness", "internal/signin", "internal/sys", "internal/text"}
 
 // testTools and fsmTest are what the tests of every layer may import.
 const (
@@ -131,7 +131,6 @@ var narrower = []layer{
 	{dir: "internal/shared/clockoffset", may: []string{"fsm"}},
 	{dir: "internal/shared/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/shared/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
-	{dir: "internal/shared/optional", may: []string{"fsm"}},
 	{dir: "internal/shared/placement", may: []string{"fsm", "client", "scaling"}},
 	{dir: "internal/shared/rpc", may: []string{"fsm"}},
 	{dir: "internal/shared/safeguard"},

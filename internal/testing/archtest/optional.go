@@ -10,7 +10,7 @@ import (
 // checkOptionalInterfaces reports each test for one of our interfaces, as in `x, ok := v.(I)`, unless the tree has a
 // compile-time check `var _ I = …`. It also reports a test for an interface without a name, which cannot have one.
 func checkOptionalInterfaces(c *checker, p *Package) {
-	if p.isTestHelper() || within(p.Dir, testTools) || within(p.Dir, "httpapi") { // httpapi checks its interfaces by their aliases
+	if p.isTestHelper() || within(p.Dir, testTools) {
 		return
 	}
 
@@ -31,7 +31,7 @@ func checkTestedType(c *checker, f *File, typ ast.Expr) {
 
 	named := ownTypeOf(f, typ)
 	if c.declaresInterface(named) && !c.hasCheckOf(named) {
-		c.report(f, typ.Pos(), "check the implementation with `var _ %s = …`; see internal/shared/optional", named.name)
+		c.report(f, typ.Pos(), "put the method into the main interface, or check the implementation with `var _ %s = …`", named.name)
 	}
 }
 

@@ -48,7 +48,7 @@ func (b *badDisks) victim() *machine {
 
 func (b *badDisks) customize(m *machine, env *node.Environment) {
 	env.StoreDirectory = storeDirectory{m}
-	env.WrapStore = func(c store.Cluster) store.Cluster { return countingFetches{c.(storeCluster), m.disk} }
+	env.WrapStore = func(c store.Cluster) store.Cluster { return countingFetches{c, m.disk} }
 }
 
 // degradeReads makes the reads of one disk slow or fail, or flips bits on the victim's disk.
@@ -180,13 +180,13 @@ func (s storeDirectory) SetAside() (string, error) {
 
 // countingFetches counts the values that other stores return in the place of a disk.
 type countingFetches struct {
-	storeCluster
+	store.Cluster
 	disk *Disk
 }
 
 // Call implements [store.Cluster].
 func (c countingFetches) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	response, err := c.storeCluster.Call(ctx, node, method, req)
+	response, err := c.Cluster.Call(ctx, node, method, req)
 	if method == "shard-value" && err == nil && len(response) > len("null") {
 		c.disk.mu.Lock()
 		defer c.disk.mu.Unlock()

@@ -41,6 +41,11 @@ func (b withoutDetour) Call(ctx context.Context, node, method string, req []byte
 	return b.CallData(ctx, node, method, req)
 }
 
+// CallFiles implements [store.Cluster].
+func (b withoutDetour) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return b.CallData(ctx, node, method, req)
+}
+
 func (m *machine) wrapStore(c store.Cluster) store.Cluster {
 	switch m.w.opt.Bug {
 	case BugNoDetour:

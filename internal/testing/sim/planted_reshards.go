@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding/replica"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // The bugs that [RunReshards] can plant.
@@ -36,7 +37,7 @@ func ReshardBugs() []Bug {
 }
 
 // plantInStore returns the cluster as a store sees it, with the planted bug if there is one.
-func plantInStore(c storeCluster, bug Bug) storeCluster {
+func plantInStore(c store.Cluster, bug Bug) store.Cluster {
 	if bug == BugNone {
 		return c
 	}
@@ -45,7 +46,7 @@ func plantInStore(c storeCluster, bug Bug) storeCluster {
 
 // buggyReshard changes what a store sends and receives for a reshard.
 type buggyReshard struct {
-	storeCluster
+	store.Cluster
 	bug Bug
 }
 
@@ -59,7 +60,7 @@ func (b *buggyReshard) Propose(ctx context.Context, c fsm.Command) (fsm.Result, 
 		command.Seen = b.State().Revision()
 		c = command
 	}
-	return b.storeCluster.Propose(ctx, c)
+	return b.Cluster.Propose(ctx, c)
 }
 
 // Call implements [store.Cluster].
@@ -67,7 +68,7 @@ func (b *buggyReshard) Call(ctx context.Context, node, method string, req []byte
 	if b.bug == BugNoLastPull && stepOfCall(method, req) == callStepSeal {
 		req = withoutEnds(req)
 	}
-	return b.storeCluster.Call(ctx, node, method, req)
+	return b.Cluster.Call(ctx, node, method, req)
 }
 
 // withoutEnds returns a request to seal by which no source has any write.
@@ -83,9 +84,9 @@ func withoutEnds(req []byte) []byte {
 	return req
 }
 
-// CallFiles implements storeCluster.
+// CallFiles implements [store.Cluster].
 func (b *buggyReshard) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	response, err := b.storeCluster.CallFiles(ctx, node, method, req)
+	response, err := b.Cluster.CallFiles(ctx, node, method, req)
 	if method != callPull || err != nil {
 		return response, err
 	}

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/shared/optional"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 const (
@@ -23,10 +23,7 @@ var (
 	errUnreadable = syscall.ETIMEDOUT
 )
 
-var (
-	_ optional.EagerLog = processRecords{}
-	_ optional.PartLog  = processRecords{}
-)
+var _ store.EagerLog = processRecords{}
 
 // ValueStats counts what has happened to the values in the stores' logs.
 type ValueStats struct {
@@ -72,10 +69,10 @@ func (w *World) chooseValuesOnDisk(d *Disk) {
 	}
 }
 
-// KeepsEveryValue implements [optional.EagerLog].
+// KeepsEveryValue implements [store.EagerLog].
 func (p processRecords) KeepsEveryValue() bool { return p.disk.keepsEveryValue }
 
-// ReadPart implements [optional.PartLog].
+// ReadPart implements [store.Log].
 func (p processRecords) ReadPart(at uint64, offset int, b []byte) error {
 	d := p.disk
 	d.mu.Lock()
@@ -96,7 +93,7 @@ func (p processRecords) ReadPart(at uint64, offset int, b []byte) error {
 	return d.copyPart(at, offset, b)
 }
 
-// ReadCachedPart implements [optional.PartLog]. Half of the reads hit the page cache.
+// ReadCachedPart implements [store.Log]. Half of the reads hit the page cache.
 func (p processRecords) ReadCachedPart(at uint64, offset int, b []byte) (isRead bool) {
 	d := p.disk
 	d.mu.Lock()

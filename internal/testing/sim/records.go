@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -135,3 +136,24 @@ func (p processRecords) Size() int64 {
 
 // Close implements [store.Log].
 func (p processRecords) Close() error { return nil }
+
+// Replay implements [store.Log].
+func (p processRecords) Replay(take func(at uint64, record []byte) error) error {
+	first, last := p.Bounds()
+	for at := first; at <= last && last > 0; at++ {
+		record, err := p.Read(at)
+		if err != nil {
+			return fmt.Errorf("reading record %d of the store: %w", at, err)
+		}
+		if err := take(at, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EndSegment implements [store.Log]. This log has no segments.
+func (processRecords) EndSegment() {}
+
+// Free implements [store.Log]. A simulated disk has no size.
+func (processRecords) Free() (int64, error) { return 0, errors.ErrUnsupported }

@@ -110,7 +110,7 @@ func (r *reshardRun) customize(m *machine, _ *config.Config, env *node.Environme
 	_, epoch := m.process()
 	env.AuditDir = ""
 	env.WrapStore = func(c store.Cluster) store.Cluster {
-		return &steppedStore{storeCluster: plantInStore(c.(storeCluster), r.opt.Bug), run: r, m: m, epoch: epoch}
+		return &steppedStore{Cluster: plantInStore(c, r.opt.Bug), run: r, m: m, epoch: epoch}
 	}
 }
 

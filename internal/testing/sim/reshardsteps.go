@@ -20,15 +20,9 @@ const (
 	callStepSeal   = "seal"
 )
 
-// storeCluster is all that a node offers its store.
-type storeCluster interface {
-	store.Cluster
-	CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
-}
-
 // steppedStore reads the steps of a reshard from what a store sends, and has the faults strike exactly there.
 type steppedStore struct {
-	storeCluster
+	store.Cluster
 	run   *reshardRun
 	m     *machine
 	epoch int
@@ -51,7 +45,7 @@ func (s *steppedStore) Call(ctx context.Context, node, method string, req []byte
 		s.reach(moment{step: StepSourcesHeld, state: s.State()})
 	}
 
-	response, err := s.storeCluster.Call(ctx, node, method, req)
+	response, err := s.Cluster.Call(ctx, node, method, req)
 	if step == callStepReport && node == s.m.name {
 		s.run.ledger.hurry() // if a switch follows, only its last pull can carry these writes
 	}
@@ -67,15 +61,15 @@ func stepOfCall(method string, req []byte) string {
 	return q.Step
 }
 
-// CallFiles implements storeCluster. Targets have no leaders when a reshard begins, so for those it has just begun
+// CallFiles implements [store.Cluster]. Targets have no leaders when a reshard begins, so for those it has just begun
 // before the first pull. It is copying once a pull has brought keys.
 func (s *steppedStore) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
 	if method != callPull {
-		return s.storeCluster.CallFiles(ctx, node, method, req)
+		return s.Cluster.CallFiles(ctx, node, method, req)
 	}
 
 	s.reach(moment{step: StepBegun, state: s.State(), target: s.m.name})
-	response, err := s.storeCluster.CallFiles(ctx, node, method, req)
+	response, err := s.Cluster.CallFiles(ctx, node, method, req)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +102,7 @@ func (s *steppedStore) Propose(ctx context.Context, c fsm.Command) (fsm.Result, 
 		return s.proposeSwitch(ctx, c)
 	}
 
-	result, err := s.storeCluster.Propose(ctx, c)
+	result, err := s.Cluster.Propose(ctx, c)
 	if _, isBegin := c.(fsm.BeginReshard); isBegin && err == nil {
 		s.reach(moment{step: StepBegun, state: s.run.w.committedState()})
 	}
@@ -126,7 +120,7 @@ func (s *steppedStore) proposeSwitch(ctx context.Context, c fsm.Command) (fsm.Re
 
 	// No entry is committed in less than a round trip.
 	inFlight := time.AfterFunc(normalPath.Delay*3/2, func() { s.reach(moment{step: StepProposed, state: before}) })
-	result, err := s.storeCluster.Propose(ctx, c)
+	result, err := s.Cluster.Propose(ctx, c)
 	inFlight.Stop()
 
 	if err == nil {

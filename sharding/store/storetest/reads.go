@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // ReadFault is what happens to the read of a value that stays in the log. The read waits first, and then fails or returns.
@@ -70,9 +68,7 @@ func (d *Disk) spoilageOf(at uint64, b []byte) *spoilage {
 	return nil
 }
 
-var _ optional.PartLog = (*Disk)(nil)
-
-// ReadPart implements [optional.PartLog].
+// ReadPart implements [store.Log].
 func (d *Disk) ReadPart(at uint64, offset int, b []byte) error {
 	s, err := d.copyPart(at, offset, b)
 	if s == nil {
@@ -95,7 +91,7 @@ func (d *Disk) ReadPart(at uint64, offset int, b []byte) error {
 	return s.Err
 }
 
-// ReadCachedPart implements [optional.PartLog]. Of the values with a fault, the cache has only those with a flipped bit.
+// ReadCachedPart implements [store.Log]. Of the values with a fault, the cache has only those with a flipped bit.
 func (d *Disk) ReadCachedPart(at uint64, offset int, b []byte) (isRead bool) {
 	if !d.IsCached {
 		return false

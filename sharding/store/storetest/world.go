@@ -21,7 +21,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -306,6 +305,11 @@ func (n *Node) CallData(ctx context.Context, to, method string, req []byte) ([]b
 	return n.Call(ctx, to, method, req)
 }
 
+// CallFiles implements [store.Cluster].
+func (n *Node) CallFiles(ctx context.Context, to, method string, req []byte) ([]byte, error) {
+	return n.Call(ctx, to, method, req)
+}
+
 // StrongState implements [store.Cluster].
 func (n *Node) StrongState(context.Context) (*fsm.State, error) {
 	if n.Cut.Load() != nil {
@@ -330,8 +334,8 @@ func (n *Node) WaitIndex(ctx context.Context, index uint64) (*fsm.State, error) 
 type Disk struct {
 	// MemoryLimit, MaxInheritedLimit and SpareLog are those of the next process that starts with the disk.
 	MemoryLimit, MaxInheritedLimit, SpareLog int64
-	// Free, if set, is the free space that the disk reports.
-	Free *atomic.Int64
+	// FreeBytes, if set, is the free space that the disk reports.
+	FreeBytes *atomic.Int64
 	// OpenTime is how long it takes to open the log.
 	OpenTime time.Duration
 	// SetAsideTime is how long it takes to save the keys of a replica.
@@ -366,21 +370,39 @@ func (d *Disk) Open() (store.Log, error) {
 	if d.OpenLog != nil {
 		return d.OpenLog()
 	}
-	if d.Free != nil {
-		return measuredDisk{d}, nil
-	}
 	return d, nil
 }
 
-var _ optional.EagerLog = (*Disk)(nil)
+var _ store.EagerLog = (*Disk)(nil)
 
-// KeepsEveryValue implements [optional.EagerLog].
+// KeepsEveryValue implements [store.EagerLog].
 func (d *Disk) KeepsEveryValue() bool { return d.IsEager || os.Getenv("PACELINE_EVERY_VALUE") != "" }
 
-// measuredDisk is a disk that knows its free space.
-type measuredDisk struct{ *Disk }
+// Free implements [store.Log].
+func (d *Disk) Free() (int64, error) {
+	if d.FreeBytes == nil {
+		return 0, errors.ErrUnsupported
+	}
+	return d.FreeBytes.Load(), nil
+}
 
-func (d measuredDisk) Free() (int64, error) { return d.Disk.Free.Load(), nil }
+// Replay implements [store.Log].
+func (d *Disk) Replay(take func(at uint64, record []byte) error) error {
+	first, last := d.Bounds()
+	for at := first; at <= last && last > 0; at++ {
+		record, err := d.Read(at)
+		if err != nil {
+			return fmt.Errorf("reading record %d of the store: %w", at, err)
+		}
+		if err := take(at, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EndSegment implements [store.Log]. This log has no segments.
+func (*Disk) EndSegment() {}
 
 // Append implements [store.Log].
 func (d *Disk) Append(records [][]byte) error {

@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
-// The process driver has these optional interfaces only on Linux.
+// The process driver has these abilities only on Linux.
 var (
 	_ volume.Pauser    = (*process.Driver)(nil)
 	_ volume.Confiner  = (*process.Driver)(nil)
