@@ -387,7 +387,7 @@ func TestMetricsAreAllThereAtZero(t *testing.T) {
 		"paceline_scaling_late_collections_total": 1, "paceline_scaling_launches_total": 1, "paceline_scaling_replacements_total": 1,
 		"paceline_scaling_drains_total": 1, "paceline_scaling_nodes_down_total": 1, "paceline_scaling_loop_failures_total": 3,
 		"paceline_scaling_reconcile_seconds": 1, "paceline_scaling_backoff_groups": 1, "paceline_scaling_displacements_total": 1,
-		"paceline_scaling_confirmations_total": 3, "paceline_scaling_suspect_instances": 1, "paceline_scaling_doubted_instances": 1, "paceline_scaling_rollouts_total": 2,
+		"paceline_scaling_confirmations_total": 3, "paceline_scaling_suspect_instances": 1, "paceline_scaling_rollouts_total": 2,
 	}
 	if !maps.Equal(series, want) {
 		t.Errorf("got %v\nwant %v", series, want)

@@ -101,7 +101,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 		}
 		config := httpapi.Config{
 			Open: open, Served: issuer, Secrets: unsealed{}, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
-			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster}, Volumes: disks, Images: images, Audit: trail,
+			Keys: oneShardKeys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster}, Volumes: disks, Images: images, Audit: trail,
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		}
@@ -299,4 +299,15 @@ func execCode(ts *testscript.TestScript, _ bool, args []string) {
 	if !hasFailed || strconv.Itoa(exit.ExitCode()) != args[0] {
 		ts.Fatalf("paceline %q: %v, want exit code %s", args[1:], err, args[0])
 	}
+}
+
+// oneShardKeys give the keyspace "orders" a shard to export.
+type oneShardKeys struct{ httpapitest.Keys }
+
+func (k oneShardKeys) Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error) {
+	row, err := k.Keys.Keyspace(ctx, name)
+	if name == "orders" {
+		row.Shards = 1
+	}
+	return row, err
 }

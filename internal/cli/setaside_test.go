@@ -69,14 +69,14 @@ func (k *conditionalKeys) note(key, what string, condition *uint64) (store.Value
 	return store.Value{Key: key, Revision: 1}, nil
 }
 
-func (k *conditionalKeys) Put(_ context.Context, _, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error) {
+func (k *conditionalKeys) PutBinary(_ context.Context, _, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error) {
 	if ttl > 0 {
 		value = append(value, "+ttl"...)
 	}
 	return k.note(key, "="+string(value), condition)
 }
 
-func (k *conditionalKeys) Delete(_ context.Context, _, key string, condition *uint64) (store.Value, error) {
+func (k *conditionalKeys) DeleteBinary(_ context.Context, _, key string, condition *uint64) (store.Value, error) {
 	return k.note(key, " deleted", condition)
 }
 

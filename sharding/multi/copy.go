@@ -310,7 +310,8 @@ func (c *Copy) Scan(from string, yield func(*replica.Entry) bool) {
 	c.keys.Ascend(from, func(r keytree.Ref) bool { return r.Deleted() || yield(&unpack(r).Entry) })
 }
 
-// ByRevision is [replica.Frozen.ByRevision] for what the copy has now. The function may be called while the copy changes.
+// ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions. It returns their
+// number, and a function that returns one of them. That function may be called while the copy changes.
 func (c *Copy) ByRevision(prefix string, now int64) (count int, value func(index int) *replica.Entry) {
 	list := c.keys.Copy().List(prefix, now, keytree.Ref.Number)
 	return list.Len(), func(index int) *replica.Entry { return &unpack(list.At(index)).Entry }

@@ -80,7 +80,7 @@ func TestAsideGoesNoUncommittedTail(t *testing.T) {
 	c.leaderDisk.isSlow = true
 	c.leader.Write(&replica.Entry{Key: "never committed"})
 	c.talk(1)
-	if c.returned.Newest("never committed") == nil {
+	if newestEntry(c.returned, "never committed") == nil {
 		t.Fatal("the follower lacks the tail")
 	}
 
@@ -132,14 +132,14 @@ func TestAsideGoAllTablesUnderARebasedLeader(t *testing.T) {
 	want := c.leader.Values()
 
 	c.leader, c.returned = c.replayed(c.leaderDisk.notes), c.replayed(c.disk.notes)
-	c.leader.Rebase(9)
+	rebase(c.leader, 9)
 	c.leader.Distrust(c.row, 1)
 	c.pair(9)
 	c.leader.Compare(c.returned.Has())
 	c.leader.Write(&replica.Entry{Key: "after the loss"})
 	c.catchUp()
 
-	if got := c.leader.Values(); got != want+1 || c.leader.Committed("after the loss") == nil {
+	if got := c.leader.Values(); got != want+1 || committedEntry(c.leader, "after the loss") == nil {
 		t.Errorf("the shard has %d keys, want %d with the new one", got, want+1)
 	}
 	if len(c.setAside) != comebackKeys {
@@ -154,7 +154,7 @@ func TestRebaseOutlastsARestart(t *testing.T) {
 	c.talk(100)
 
 	rebased := c.replayed(c.disk.notes)
-	rebased.Rebase(9)
+	rebase(rebased, 9)
 	again := c.replayed(c.disk.notes)
 	if again.Reaches(10) || !maps.Equal(valuesOf(again), valuesOf(rebased)) || again.Values() != c.leader.Values() {
 		t.Errorf("the disk has %v, want %v", valuesOf(again), valuesOf(rebased))

@@ -71,7 +71,7 @@ type check struct {
 	retained bool
 	// isStale is set by [Replica.KeepStale]. Such a table is retained, too.
 	isStale bool
-	// isRebased is set by [Replica.Rebase].
+	// isRebased is set by [items.Rebase].
 	isRebased bool
 	leap      Leap
 	// aside is a table that a leap has passed over, or that has failed the digest, until the store has saved it. From then

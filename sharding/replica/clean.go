@@ -14,20 +14,16 @@ type cleaner struct {
 	upTo   Number // later entries are in the table's history, and not written yet
 }
 
-// Clean writes the next piece of the shard to the journal anew, so that what the journal has of it before can go.
-// Deletions that are older than a time are left out. It returns true when all is written, and when it
-// cannot begin because the shard is being copied. With force only a copy to this store keeps it from that; others may
-// have to begin again.
-func (r *Replica) Clean(before int64, force bool) (done bool) {
-	return items{r}.Clean(before, force, nil)
-}
-
 func (v items) AbandonClean() {
 	if v.r.cleaner != nil {
 		v.r.cleaner, v.r.next = nil, nil
 	}
 }
 
+// Clean writes the next piece of the shard to the journal anew, so that what the journal has of it before can go.
+// Deletions that are older than a time are left out. It returns true when all is written, and when it
+// cannot begin because the shard is being copied. With force only a copy to this store keeps it from that; others may
+// have to begin again.
 func (v items) Clean(before int64, force bool, reads *logged.Reads) (done bool) {
 	r := v.r
 	if r.cleaner == nil {

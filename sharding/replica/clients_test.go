@@ -23,7 +23,7 @@ func (w *world) write(i int, key string, deletes, ifAbsent, both bool) {
 	}
 	w.clock++
 	q := request{shard: shard, epoch: w.shards(view)[shard].Epoch, floor: w.told[key], done: make(chan bool, 1)}
-	if old := r.Newest(key); ifAbsent && old != nil && !old.Deleted {
+	if old := newestEntry(r, key); ifAbsent && old != nil && !old.Deleted {
 		q.ghost, q.read = w.ghosts[written{key, old.Number}], true
 		r.Wait(old.Number, q.done)
 		n.reads = append(n.reads, q)
@@ -60,7 +60,7 @@ func (w *world) read(i int, key string) {
 	if r == nil || len(n.reads) > 3 || !r.Settled() {
 		return
 	}
-	q := request{shard: shard, epoch: w.shards(view)[shard].Epoch, ghost: w.ghost(r, key, r.Committed(key)), floor: w.told[key], done: make(chan bool, 1), read: true}
+	q := request{shard: shard, epoch: w.shards(view)[shard].Epoch, ghost: w.ghost(r, key, committedEntry(r, key)), floor: w.told[key], done: make(chan bool, 1), read: true}
 	q.done <- true
 	n.reads = append(n.reads, q)
 }
@@ -98,7 +98,7 @@ func (w *world) weak(i int, key string) {
 	if n.up {
 		r := w.replica(n, shardOf(w.states[n.view], key))
 		if r.Known() > 0 {
-			w.tell("a client that takes old values", w.ghost(r, key, r.Committed(key)), nil)
+			w.tell("a client that takes old values", w.ghost(r, key, committedEntry(r, key)), nil)
 		}
 	}
 }

@@ -19,18 +19,6 @@ func (r *Replica) Freeze() Frozen { return Frozen{table: r.table.clone(r.table.k
 // FreezeAll is [Replica.Freeze] with the entries that are not known to be committed. They may have been acknowledged.
 func (r *Replica) FreezeAll() Frozen { return Frozen{table: r.table.clone(r.table.high())} }
 
-// Scan yields the values from a key on, in order.
-func (f Frozen) Scan(from string, yield func(*Entry) bool) {
-	f.table.ascend(from, asEntries(func(e *Entry) bool { return e.Deleted || yield(e) }))
-}
-
-// ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions. It returns their
-// number, and a function that copies one of them out of the table.
-func (f Frozen) ByRevision(prefix string, now int64) (count int, value func(index int) *Entry) {
-	count, at := f.Items().ByRevision(prefix, now)
-	return count, func(index int) *Entry { return EntryOf(at(index), nil) }
-}
-
 // Items returns the entries without reading their values. It is for Paceline's own use.
 func (f Frozen) Items() logged.Frozen { return frozenItems{f.table} }
 

@@ -10,17 +10,17 @@ import (
 )
 
 // A table has items, whose values may be in the journal alone (ADR 137). An [Entry] always has its value, and only entries
-// can be noted or sent. With a journal that is no [logged.Journal], every item has its value too.
+// can be noted or sent.
 
 type item = logged.Item
 
-// ItemOf returns an entry as an item. It is for Paceline's own use.
+// ItemOf returns an entry as an item.
 func ItemOf(e *Entry) logged.Item {
 	return item{Key: e.Key, Value: logged.InMemory(e.Value), Number: uint64(e.Number), At: e.At, Deleted: e.Deleted, Joined: e.joined, Moved: uint64(e.revision)}
 }
 
 // EntryOf returns an item as an entry. If reads lacks its value, the entry has none, and the run of reads is void. reads may be
-// nil if the value is in memory. It is for Paceline's own use.
+// nil if the value is in memory.
 func EntryOf(i logged.Item, reads *logged.Reads) *Entry {
 	value, _ := reads.Text(&i)
 	return &Entry{Key: i.Key, Value: value, Number: Number(i.Number), At: i.At, Deleted: i.Deleted, joined: i.Joined, revision: Number(i.Moved)}
@@ -37,22 +37,9 @@ func entriesOf(items []item, reads *logged.Reads) (list []*Entry, isComplete boo
 	return list, true
 }
 
-// entryIf is [EntryOf] for the reads that cannot fail.
-func entryIf(i item, exists bool) *Entry {
-	if !exists {
-		return nil
-	}
-	return EntryOf(i, nil)
-}
-
-// asEntries adapts the function of a scan that cannot fail.
-func asEntries(yield func(*Entry) bool) func(item) bool {
-	return func(i item) bool { return yield(EntryOf(i, nil)) }
-}
-
 func sizeOf(i *item) int { return EntryOverhead + i.Len() }
 
-// Items returns the replica's entries without reading their values. It is for Paceline's own use.
+// Items returns the replica's entries without reading their values.
 func (r *Replica) Items() logged.Table { return items{r} }
 
 // items implements [logged.Table].
@@ -113,9 +100,8 @@ func (p *progress) oldestSpot() uint64 {
 
 // shelve replaces the large values of a change by their spots, once the change is applied and the journal has it.
 func (r *Replica) shelve(c Change) {
-	journal, canRead := r.journal.(logged.Journal)
-	isKept := func(e *Entry) bool { return journal.Keeps(e.Key, len(e.Value)) }
-	if !canRead || !slices.ContainsFunc(c.entries, isKept) {
+	isKept := func(e *Entry) bool { return r.journal.Keeps(e.Key, len(e.Value)) }
+	if r.journal == nil || !slices.ContainsFunc(c.entries, isKept) {
 		return
 	}
 
@@ -124,7 +110,7 @@ func (r *Replica) shelve(c Change) {
 		t = r.next
 	}
 
-	record, end := journal.LastRecord()
+	record, end := r.journal.LastRecord()
 	end -= c.following
 	for _, e := range slices.Backward(c.entries) {
 		start := end - len(e.Value)

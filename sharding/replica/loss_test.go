@@ -39,9 +39,9 @@ func returnAfterAcceptedLoss(t *testing.T, epoch uint64) {
 	returning.See(row, 1, []uint64{2, 1})
 	var saved []string
 	for range 20 {
-		leader.Hear(returning.Receive(leader.Message(1), row.Version))
+		leader.Hear(returning.Receive(leader.Message(1, nil), row.Version))
 		if values, isDue := returning.ToSetAside(); isDue {
-			values.Scan("", func(e *replica.Entry) bool {
+			scanValues(values, func(e *replica.Entry) bool {
 				saved = append(saved, e.Key)
 				return true
 			})

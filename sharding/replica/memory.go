@@ -64,16 +64,7 @@ func (r *Replica) size(tallyOf func(*table) tally) Size {
 	return size
 }
 
-// ScanExpiring yields the newest values that have a time to live, the soonest to expire first. They may not be committed.
-func (r *Replica) ScanExpiring(yield func(*Entry) bool) {
-	items{r}.ScanExpiring(asEntries(yield))
-}
-
 // ScanAround yields each of the newest values once. It begins at a place that pick chooses, by numbers from 0 to n-1, and wraps around.
-func (r *Replica) ScanAround(pick func(n int) int, yield func(*Entry) bool) {
-	items{r}.ScanAround(pick, asEntries(yield))
-}
-
 func (v items) ScanAround(pick func(n int) int, yield func(item) bool) {
 	t := v.r.table
 	if t.keys.IsEmpty() {

@@ -9,7 +9,10 @@ import (
 )
 
 // noteCounter is a journal without a disk.
-type noteCounter struct{ notes int }
+type noteCounter struct {
+	inMemory
+	notes int
+}
 
 func (c *noteCounter) Note(replica.ID, replica.Change) uint64 {
 	c.notes++

@@ -46,6 +46,3 @@ func (f Frozen) Origin() aside.Origin {
 	}
 	return origin
 }
-
-// All yields the values and the deletions, in the order of their keys.
-func (f Frozen) All(yield func(*Entry) bool) { f.table.ascend("", asEntries(yield)) }

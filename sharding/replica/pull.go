@@ -50,13 +50,8 @@ func (r *Reader) Page() (p Page) {
 }
 
 // Pull returns the next committed changes of the keys that are wanted, and how many entries it has looked at. The
-// replica must be a settled leader.
-func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, examined int) {
-	return r.PullWith(p, isWanted, nil)
-}
-
-// PullWith is [Replica.Pull] for a table with spots. Its page is void while reads lacks a value. It is for Paceline's own use.
-func (r *Replica) PullWith(p Pull, isWanted func(key string) bool, reads *logged.Reads) (page Page, examined int) {
+// replica must be a settled leader. The page is void while reads lacks a value.
+func (r *Replica) Pull(p Pull, isWanted func(key string) bool, reads *logged.Reads) (page Page, examined int) {
 	t := r.table
 	page = Page{Committed: t.known, Forgot: t.forgot, Loss: r.Loss()}
 	if p.Behind == "" && p.Since >= t.known {

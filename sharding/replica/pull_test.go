@@ -8,11 +8,15 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // slowDisk is a journal whose notes reach the disk when the test says so.
-type slowDisk struct{ place uint64 }
+type slowDisk struct {
+	inMemory
+	place uint64
+}
 
 func (d *slowDisk) Note(replica.ID, replica.Change) uint64 {
 	d.place++
@@ -91,7 +95,7 @@ func (w *pullWorld) write() {
 
 // pull does what a cohort does, with the page on the wire in between.
 func (w *pullWorld) pull(from *replica.Replica) {
-	page, _ := from.Pull(w.cursor.Next(), isWanted)
+	page, _ := from.Pull(w.cursor.Next(), isWanted, nil)
 	page = (&replica.Reader{B: replica.AppendPage(nil, page)}).Page()
 
 	switch w.cursor.Take(page) {
@@ -107,7 +111,8 @@ func (w *pullWorld) pull(from *replica.Replica) {
 
 func valuesOf(r *replica.Replica) map[string]string {
 	values := map[string]string{}
-	r.Scan("", func(e *replica.Entry) bool {
+	r.Items().Scan("", func(i logged.Item) bool {
+		e := replica.EntryOf(i, nil)
 		if isWanted(e.Key) {
 			values[e.Key] = fmt.Sprint(e.Value, "@", e.Revision())
 		}
@@ -153,7 +158,7 @@ func TestKeptHistoryOutgrowsItsUsualLimit(t *testing.T) {
 		source.Write(&replica.Entry{Key: fmt.Sprint(n)})
 	}
 
-	if page, _ := source.Pull(replica.Pull{Since: since}, isWanted); page.UpTo == 0 {
+	if page, _ := source.Pull(replica.Pull{Since: since}, isWanted, nil); page.UpTo == 0 {
 		t.Errorf("the page is not from the history: %+v", page)
 	}
 	source.DropHistory()

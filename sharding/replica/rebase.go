@@ -18,10 +18,6 @@ func (r *Replica) Reaches(epoch uint64) bool { return r.table.reaches(epoch) }
 // calls this before the first row. epoch is the revision at which the store was attached: the replica leads in no earlier one.
 //
 // No copy builds on such a table. If it comes to lead, the other replicas are set aside before they are replaced.
-func (r *Replica) Rebase(epoch uint64) {
-	_ = items{r}.Rebase(epoch, func([]item) error { return nil }) // only that function can fail
-}
-
 func (v items) Rebase(epoch uint64, load func([]item) error) error {
 	r := v.r
 	r.check.isRebased, r.check.isSuperseded = true, true

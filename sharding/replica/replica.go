@@ -12,6 +12,10 @@ import (
 // [Replica.Synced] is told when that is on the disk. The place 0 stands for changes that need no disk.
 type Journal interface {
 	Note(shard ID, c Change) (place uint64)
+	// Keeps reports whether a value stays in the log alone.
+	Keeps(key string, length int) bool
+	// LastRecord returns the record that has the change which was just noted or read, and its length so far.
+	LastRecord() (record uint64, length int)
 }
 
 // Replica is what one store has of a shard, and does for it: it leads, or follows. It has no
@@ -343,20 +347,6 @@ func (r *Replica) Wait(n Number, done chan<- bool) { r.lead.wait(n, done) }
 // Pending is how many bytes of a leader's entries are not committed.
 func (r *Replica) Pending() (bytes int) { return r.table.pending }
 
-// Newest returns the newest entry of a key, which may never be committed; nil for none.
-func (r *Replica) Newest(key string) *Entry { return entryIf(items{r}.Newest(key)) }
-
-// Committed returns the newest entry of a key that is known to be committed; nil for none.
-func (r *Replica) Committed(key string) *Entry { return entryIf(items{r}.Committed(key)) }
-
-// Scan yields the committed values from a key on, in order.
-func (r *Replica) Scan(from string, yield func(*Entry) bool) { items{r}.Scan(from, asEntries(yield)) }
-
-// ScanNewest yields the newest entries from a key on, in order: also deletions, and those that may never be committed.
-func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) {
-	r.table.ascend(from, asEntries(yield))
-}
-
 // CountNewest returns the number of values from a key up to a later one, which is left out. They need not be committed, and
 // may have expired.
 func (r *Replica) CountNewest(from, to string) int { return r.table.keys.Count(from, to) }
@@ -389,11 +379,8 @@ func (r *Replica) FirstWrite() (first Number, isWritten bool) {
 // number that it has. After the rows were lost, that tells which replica has most.
 func (r *Replica) Has() (epoch uint64, high Number) { return r.table.epoch, r.table.high() }
 
-// Message returns what a leader has for a store next, also when that is nothing new.
-func (r *Replica) Message(to uint64) *Message { return r.lead.message(to, nil) }
-
-// MessageWith is [Replica.Message] for a table with spots. It returns nil while reads lacks a value. It is for Paceline's own use.
-func (r *Replica) MessageWith(to uint64, reads *logged.Reads) *Message {
+// Message returns what a leader has for a store next, also when that is nothing new. It returns nil while reads lacks a value.
+func (r *Replica) Message(to uint64, reads *logged.Reads) *Message {
 	return r.lead.message(to, reads)
 }
 

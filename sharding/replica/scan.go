@@ -11,10 +11,6 @@ import (
 // does not depend on the committed deletions between them.
 //
 // What it has yielded is final once the entry restsOn is committed: that covers the values, and the deletions that it has passed.
-func (r *Replica) ScanNewestValues(from, prefix string, yield func(*Entry) bool) (restsOn Number) {
-	return Number(items{r}.ScanNewestValues(from, prefix, asEntries(yield)))
-}
-
 func (v items) ScanNewestValues(from, prefix string, yield func(item) bool) (restsOn uint64) {
 	hasPassed := v.r.table.keys.AscendValues(from, func(ref keytree.Ref) bool {
 		if !ref.HasPrefix(prefix) {

@@ -9,13 +9,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/plainshard"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 func TestAScanRestsOnTheDeletionsThatItPasses(t *testing.T) {
 	r := replica.New(replica.ID{}, nil, replica.Limits{})
 	scan := func() replica.Number {
-		return r.ScanNewestValues("a/", "a/", func(*replica.Entry) bool { return true })
+		return replica.Number(r.Items().ScanNewestValues("a/", "a/", func(logged.Item) bool { return true }))
 	}
 	for n := range 1000 {
 		r.PutNext(&replica.Entry{Key: fmt.Sprintf("a/%04d", n), Deleted: true}, true)
@@ -39,14 +40,17 @@ func TestAScanRestsOnTheDeletionsThatItPasses(t *testing.T) {
 type turnShard struct{ *replica.Replica }
 
 func (s turnShard) Get(name string) (string, bool) {
-	if e := s.Newest(name); e != nil && !e.Deleted {
+	if e := newestEntry(s.Replica, name); e != nil && !e.Deleted {
 		return e.Value, true
 	}
 	return "", false
 }
 
 func (s turnShard) Scan(from, prefix string, yield func(name, value string) bool) {
-	s.ScanNewestValues(from, prefix, func(e *replica.Entry) bool { return yield(e.Key, e.Value) })
+	s.Items().ScanNewestValues(from, prefix, func(i logged.Item) bool {
+		value, _ := i.Value.Text()
+		return yield(i.Key, value)
+	})
 }
 
 func (s turnShard) Put(name, value string) { s.PutUntil(name, value, 0) }

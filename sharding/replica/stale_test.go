@@ -12,6 +12,7 @@ import (
 
 // tape is a journal that keeps its notes. They are on the disk at once, unless it isSlow.
 type tape struct {
+	inMemory
 	notes  [][]byte
 	isSlow bool
 }
@@ -95,7 +96,7 @@ func (c *comeback) returnStale() {
 // talk reports whether the leader has sent a key that had not changed.
 func (c *comeback) talk(most int) (isFull bool) {
 	for n := 0; n < most && c.leader.Owes(2); n++ {
-		m := c.leader.Message(2)
+		m := c.leader.Message(2, nil)
 		if c.alter != nil {
 			c.alter(m)
 		}
@@ -103,7 +104,7 @@ func (c *comeback) talk(most int) (isFull bool) {
 		c.leader.Hear(c.returned.Receive(m, c.row.Version))
 
 		if values, isDue := c.returned.ToSetAside(); isDue {
-			values.Scan("", func(e *replica.Entry) bool {
+			scanValues(values, func(e *replica.Entry) bool {
 				c.setAside[e.Key] = true
 				return true
 			})

@@ -295,7 +295,7 @@ func (w *world) send(n, shard, to int) bool {
 	if r == nil || to == n || store == 0 || (r.IsProvisional() && !r.Owes(store)) {
 		return false
 	}
-	m := r.Message(store)
+	m := r.Message(store, nil)
 	if w.nodes[n].isOld {
 		m.StripDigest()
 	}
@@ -376,7 +376,7 @@ func (w *world) clean(i, shard int) {
 		r.NoteCommitted()
 	}
 	for _, key := range keys { // they may be forgotten from now on
-		if e := r.Committed(key); e != nil && e.Deleted {
+		if e := committedEntry(r, key); e != nil && e.Deleted {
 			w.ghosts[written{key, e.Number}].forgot = true
 			w.counts.deleted++
 		}
@@ -385,7 +385,7 @@ func (w *world) clean(i, shard int) {
 		r.Forget(math.MaxInt64, math.MaxUint64)
 	}
 	if w.counts.deleted%4 != 2 {
-		r.Clean(math.MaxInt64, w.clock%2 == 0)
+		r.Items().Clean(math.MaxInt64, w.clock%2 == 0, nil)
 	}
 	w.settle(i)
 }

@@ -61,6 +61,7 @@ type world struct {
 
 // node is a process with its disk.
 type node struct {
+	inMemory
 	name     string
 	up, slow bool
 	wasDown  bool // it retains the tables that rows leave out
@@ -462,7 +463,9 @@ func (w *world) check() {
 
 // top is the newest entry that a replica has of a key, also if it was a deletion that is
 // forgotten.
-func (w *world) top(r *replica.Replica, key string) *ghost { return w.ghost(r, key, r.Newest(key)) }
+func (w *world) top(r *replica.Replica, key string) *ghost {
+	return w.ghost(r, key, newestEntry(r, key))
+}
 
 func (w *world) ghost(r *replica.Replica, key string, e *replica.Entry) *ghost {
 	if e != nil {

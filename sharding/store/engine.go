@@ -57,7 +57,6 @@ type shard struct {
 	hook hook
 	mu   sync.Mutex
 	*replica.Replica
-	infallibleReads
 	multi    *merged       // nil unless every replica takes writes; then the replica above is empty
 	keyspace *fsm.Keyspace // as the state has it; nil until the shard was seen there
 	number   int           // in that keyspace's layout

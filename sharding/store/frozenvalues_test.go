@@ -174,7 +174,7 @@ func TestFrozenLargeValuesGiveWayToAPressedDisk(t *testing.T) {
 		if missing < 10*mib+2*largeTotal || missing > 10*mib+6*largeTotal {
 			t.Errorf("%d MiB are said to be missing", missing/mib)
 		}
-		w.disks[0].Free.Store(90*mib + missing)
+		w.disks[0].FreeBytes.Store(90*mib + missing)
 		frozen = maps.Clone(w.values)
 		if got, err := w.readValues(read, w.makeGarbage); err != nil || !maps.Equal(got, frozen) {
 			t.Errorf("with that space, the reader has got %d values, which may be wrong: %v", len(got), err)

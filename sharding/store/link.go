@@ -212,7 +212,7 @@ func (e *engine) takeMessage(ctx context.Context, l *link, s *shard, store uint6
 			if reads == nil && !s.Streams(store) {
 				reads = e.values.Begin(s.loggedID())
 			}
-			if m := s.MessageWith(store, reads); m != nil {
+			if m := s.Message(store, reads); m != nil {
 				use(m)
 			}
 		}

@@ -152,7 +152,7 @@ func (s *shard) pull(p replica.Pull, isWanted func(string) bool, now time.Time, 
 	}
 
 	s.keepHistory(now)
-	page, examined = s.PullWith(p, isWanted, reads)
+	page, examined = s.Pull(p, isWanted, reads)
 	if page.Behind != "" || (page.UpTo != 0 && page.UpTo < page.Committed) {
 		s.history.at = now // whoever is behind will need the history since it began
 	}

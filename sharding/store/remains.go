@@ -158,15 +158,13 @@ func (s *remainsScan) mayLackItsEnd() bool {
 	return hasMissedAProcess || isUnexplained || s.self.hasLostRecords(s.first)
 }
 
-var _ logged.Journal = (*remainsScan)(nil)
-
 // Note implements [replica.Journal]. A replay notes nothing.
 func (*remainsScan) Note(replica.ID, replica.Change) uint64 { return 0 }
 
-// Keeps implements [logged.Journal].
+// Keeps implements [replica.Journal].
 func (*remainsScan) Keeps(_ string, length int) bool { return length > longestResident }
 
-// LastRecord implements [logged.Journal].
+// LastRecord implements [replica.Journal].
 func (s *remainsScan) LastRecord() (record uint64, length int) {
 	return s.record.record, s.record.length
 }

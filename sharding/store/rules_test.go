@@ -71,11 +71,12 @@ func TestValueRules(t *testing.T) { fsmtest.CheckRules(t, valueRules, "LargeValu
 var repairRules = []fsmtest.Rule{
 	{Name: "an interrupted installation is finished", File: "repair.go", With: "err := dir.Resume()", Without: "err := error(nil)"},
 	{Name: "a loss needs an acceptance", File: "salvage.go", With: "case !s.status.isAccepted(&p.loss):", Without: "case !s.status.isAccepted(&p.loss) && false:"},
+	{Name: "a shard that is not whole is reported", File: "salvageplan.go", With: "isWhole := shard.chain.Verdict == replica.Whole", Without: "isWhole := true"},
 	{Name: "an acceptance covers no greater loss", File: "salvageloss.go", With: "!isAccepted || shard.Missing > missing", Without: "len(accepted) == 0 && !isAccepted && missing == 0"},
 	{Name: "a salvage waits for stores that open", File: "salvage.go", With: "case len(p.opening) > 0:", Without: "case false:"},
 	{Name: "a salvage waits for an older release", File: "salvage.go", With: "case len(p.withholding) > 0:", Without: "case false:"},
 	{Name: "a loss begins new epochs", File: "salvage.go", With: "s.lost = p.loss.Shards", Without: ""},
-	{Name: "a log that can be read is not salvaged", File: "salvage.go", With: " || s.isReadableAgain()", Without: ""},
+	{Name: "a log that can be read is not salvaged", File: "salvage.go", With: " || s.isReadableAgain(ctx)", Without: ""},
 	{Name: "a salvage leaves free space", File: "salvagewrite.go", With: "free < minFreeDisk", Without: "free < 0"},
 	{Name: "a recovery does not pass over a damaged store", File: "recover.go", With: "damagedHolder(st, row); exists", Without: "damagedHolder(st, row); exists && false"},
 }

@@ -98,7 +98,7 @@ func (s *salvager) run(ctx context.Context) outcome {
 }
 
 func (s *salvager) round(ctx context.Context) outcome {
-	if s.remains.isOutdated() || s.isReadableAgain() {
+	if s.remains.isOutdated() || s.isReadableAgain(ctx) {
 		return reopen
 	}
 
@@ -140,7 +140,7 @@ func (s *salvager) waitFor(advice string) {
 }
 
 // isReadableAgain reports whether the log can be read to its end. It tries only from time to time.
-func (s *salvager) isReadableAgain() bool {
+func (s *salvager) isReadableAgain(ctx context.Context) bool {
 	if errors.Is(s.damage, ErrLostRecords) || time.Since(s.rereadAt) < rereadEvery {
 		return false
 	}
@@ -150,7 +150,7 @@ func (s *salvager) isReadableAgain() bool {
 	if err != nil {
 		return false
 	}
-	err = replayLog(log, func(uint64, []byte) error { return nil })
+	err = log.Replay(func(uint64, []byte) error { return ctx.Err() })
 	return errors.Join(err, log.Close()) == nil
 }
 

@@ -122,7 +122,7 @@ func (s *salvager) survey(ctx context.Context, st *fsm.State, k *fsm.Keyspace) s
 	var wg sync.WaitGroup
 	for n, node := range nodes {
 		wg.Go(func() {
-			inventories[n], errs[n] = callExtents.Ask(ctx, bulkCall(s.cfg.Cluster), node, replica.IDOf(k, 0).Keyspace)
+			inventories[n], errs[n] = callExtents.Ask(ctx, s.cfg.Cluster.CallFiles, node, replica.IDOf(k, 0).Keyspace)
 		})
 	}
 	wg.Wait()

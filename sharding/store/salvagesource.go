@@ -129,7 +129,7 @@ type remoteSource struct {
 func (s remoteSource) call(ctx context.Context, method string, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, bulkAttempt)
 	defer cancel()
-	return bulkCall(s.cluster)(ctx, s.node, method, append(binary.AppendUvarint(nil, s.Opening), request...))
+	return s.cluster.CallFiles(ctx, s.node, method, append(binary.AppendUvarint(nil, s.Opening), request...))
 }
 
 func (s remoteSource) readFragment(ctx context.Context, q replica.FragmentQuery) (replica.FragmentPage, error) {

@@ -17,10 +17,11 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-// Each seed writes and deletes keys through restarts and rewrites of the logs, and zeroes random sectors on every node.
+// Each seed writes and deletes keys through restarts and rewrites of the logs, and zeroes random sectors on every node. Every other
+// one also destroys one write on all nodes.
 func TestSalvageLosesNothingInSilence(t *testing.T) {
 	wholeShards := 0
-	seeds := tier.Seeds(1, 10, 200)
+	seeds := tier.Seeds(2, 10, 200)
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFiles(t, 3, func(t *testing.T, w onFiles) {
@@ -28,6 +29,9 @@ func TestSalvageLosesNothingInSilence(t *testing.T) {
 				want := w.writeAtRandom(rng)
 				w.CutPower()
 				for _, node := range []string{"n1", "n2", "n3"} {
+					if seed%2 == 0 {
+						w.zero(node, "doomed")
+					}
 					w.zeroAtRandom(node, rng)
 				}
 
@@ -59,6 +63,11 @@ func (w onFiles) writeAtRandom(rng *rand.Rand) map[string]string {
 	for n := range 120 {
 		key := fmt.Sprint("key", rng.IntN(40))
 		switch draw := rng.IntN(100); {
+		case n == 60:
+			want["doomed"] = valueMark("doomed")
+			w.Until("a write", func() bool {
+				return putWithin(w.t, time.Second, w.Nodes()["n1"], "orders", "doomed", want["doomed"]) == nil
+			})
 		case draw < 2 && n < 80:
 			w.erase(fmt.Sprint("erasure", n))
 		case draw < 4 && n < 80:

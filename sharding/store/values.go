@@ -12,15 +12,7 @@ import (
 // item is an entry whose value may be in the log alone.
 type item = logged.Item
 
-// infallibleReads hides the methods of a replica that would panic at a value in the log. A shard embeds both, so a use of
-// one does not compile. [replica.Replica.Items] has them all.
-type infallibleReads struct {
-	Newest, Committed, Scan, ScanNewest, ScanNewestValues, ScanExpiring, ScanAround, Message, Pull, Clean, Rebase struct{}
-}
-
-var _ logged.Journal = (*shard)(nil)
-
-// Keeps implements [logged.Journal].
+// Keeps implements [replica.Journal].
 func (s *shard) Keeps(name string, length int) bool {
 	if s.w.keepsEveryValue {
 		return length > 0 && !s.hook.needsInMemory(name)
@@ -40,7 +32,7 @@ type notePosition struct {
 	length int
 }
 
-// LastRecord implements [logged.Journal].
+// LastRecord implements [replica.Journal].
 func (s *shard) LastRecord() (record uint64, length int) { return s.lastNote.record, s.lastNote.length }
 
 func (s *shard) loggedID() logged.Shard {

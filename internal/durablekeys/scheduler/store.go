@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// Store has the indexes of scheduled work, and the two steps of an alarm. A released type of the store has these methods.
+// Store has the indexes of scheduled work, and the two steps of an alarm.
 type Store interface {
 	// Agenda gets a note when the store begins to lead a shard, and is woken when a keyspace changes.
 	Agenda() *Agenda

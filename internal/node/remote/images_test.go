@@ -35,8 +35,6 @@ func (e *engines) Call(ctx context.Context, node, method string, _ []byte) ([]by
 		return nil, fsm.Errorf(fsm.Forbidden, "image", "", "is not allowed").WithHint("allow it")
 	case method == "image":
 		return []byte("public-pin"), nil
-	case node == "old":
-		return nil, fsm.Errorf(fsm.Unavailable, "method", method, "is not known to this node") // as the releases word it
 	case method == "image-login":
 		return []byte("private-pin"), nil
 	case method == "image-keep":
@@ -70,12 +68,11 @@ func TestLocalImageOnAnyNodeComesFirst(t *testing.T) {
 	}{
 		{"bare built copied other-build frozen", "shop/web:1", nil, "built", "built copied"},
 		{"bare built", "shop/web:1", login, "built", "built"},
-		{"bare disallowing old", "shop/web:1", nil, "public-pin", ""},
+		{"bare disallowing", "shop/web:1", nil, "public-pin", ""},
 		{"bare frozen", "shop/web:1", nil, "node frozen or its Docker engine is not responding", ""},
 		{"bare down", "shop/web:1", nil, "node down or its Docker engine is not responding", ""},
 		{"bare down frozen", "shop/web:1", login, "private-pin", ""},
 		{"bare down frozen", "a.test/web:1", nil, "public-pin", ""},
-		{"old", "a.test/web:1", login, "is not known", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := fsmtest.New()

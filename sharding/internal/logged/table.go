@@ -1,22 +1,20 @@
 package logged
 
-// Journal is a replica's journal that can read values back.
-type Journal interface {
-	// Keeps reports whether a value stays in the log alone.
-	Keeps(key string, length int) bool
-	// LastRecord returns the record that has the change which was just noted or read, and its length so far.
-	LastRecord() (record uint64, length int)
-}
-
-// Table is what a replica offers to a store whose journal is a [Journal]. The methods with the names of the replica's own
-// mean the same. Its user has the shard's lock.
+// Table is how a store reads a replica, whose values may be in the log alone. Its user has the shard's lock.
 type Table interface {
+	// Newest returns the newest item of a key, which may never be committed.
 	Newest(key string) (Item, bool)
+	// Committed returns the newest item of a key that is known to be committed.
 	Committed(key string) (Item, bool)
+	// Scan yields the committed values from a key on, in order.
 	Scan(from string, yield func(Item) bool)
+	// ScanNewest also yields deletions, and items that may never be committed.
 	ScanNewest(from string, yield func(Item) bool)
+	// ScanNewestValues yields the newest values with a prefix. They are final once the entry restsOn is committed.
 	ScanNewestValues(from, prefix string, yield func(Item) bool) (restsOn uint64)
+	// ScanExpiring yields the newest values that have a time to live, the soonest to expire first.
 	ScanExpiring(yield func(Item) bool)
+	// ScanAround yields each of the newest values once, beginning where pick chooses.
 	ScanAround(pick func(n int) int, yield func(Item) bool)
 
 	// HasKept reports whether any value expires from replica.KeptFrom on, and ScanKept yields those values, the oldest first.

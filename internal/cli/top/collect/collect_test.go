@@ -71,7 +71,7 @@ func (f *fleet) RoundTrip(r *http.Request) (*http.Response, error) {
 	case "/metrics":
 		body = "paceline_proxy_requests_total{group=\"web\",code=\"2xx\"} 7\n"
 	case "/v1/status":
-		body = `{"cluster":{"leader":"n1"},"problems":[{"message":"web fails"}],"warnings":[{"severity":"warning","message":"disk low"}]}`
+		body = `{"cluster":{"leader":"n1"},"problems":[{"severity":"problem","message":"web fails"}],"warnings":[{"severity":"warning","message":"disk low"}]}`
 	case "/v1/nodes":
 		raw, _ := json.Marshal(client.List[fsm.Node]{Items: f.nodes})
 		body = string(raw)
