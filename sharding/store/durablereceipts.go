@@ -174,6 +174,9 @@ func (k receiptKeeper) beat(s *shard, groups retentions) (writes []*Entry) {
 	if !exists {
 		oldest := s.oldestKept()
 		clock = entries.NewReceiptClock(oldest.At, retention.Keep)
+		if s.inheritedClock != nil {
+			clock = *s.inheritedClock
+		}
 		if len(names) == 0 {
 			names = []string{entries.ReceiptClockName(oldest.Key)}
 		}
@@ -184,6 +187,16 @@ func (k receiptKeeper) beat(s *shard, groups retentions) (writes []*Entry) {
 		writes = append(writes, tombstone(other, now.UnixMilli()))
 	}
 	return writes
+}
+
+// keepClockForParts remembers the clock of a shard that is about to be split, so that the receipts of all parts keep their age.
+func (s *shard) keepClockForParts() {
+	if s.keyspace == nil || !s.keyspace.IsDurableData() {
+		return
+	}
+	if clock, _, exists := entries.ReadReceiptClock(bookkeeping{s}); exists {
+		s.inheritedClock = &clock
+	}
 }
 
 // takesTurns reports whether this store leads a shard, and has the replicas that a turn needs.

@@ -37,6 +37,7 @@ func (e *engine) split(k *fsm.Keyspace) {
 			s.recount()
 			e.drop(s.id)
 		} else {
+			s.keepClockForParts()
 			c := replica.Split(s.id, k)
 			e.divide(s, c.Parts(s.id), func(to []*replica.Replica) { s.Split(c, to) })
 		}
@@ -55,6 +56,7 @@ func (e *engine) divide(s *shard, ids []replica.ID, split func([]*replica.Replic
 	split(to)
 	for _, p := range parts {
 		p.needs.Table = cmp.Or(s.needs.Table, p.needs.Table) // what the whole shard needs is the oldest
+		p.inheritedClock = s.inheritedClock
 		p.recount()
 		p.mu.Unlock()
 	}

@@ -389,6 +389,20 @@ func TestReceiptsAgeAfterAChangeOfTheLayout(t *testing.T) {
 	}
 }
 
+func TestReceiptsKeepTheirAgeInASplit(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.setTTL(10 * time.Minute)
+		w.postAll(numbers(120), "")
+		w.serve(8 * time.Minute)
+
+		if _, err := w.Nodes()["n1"].Store.Split(t.Context(), data, 16); err != nil {
+			t.Fatal(err)
+		}
+		w.serve(7 * time.Minute)
+		w.wantReceipts()
+	})
+}
+
 // A cluster that is held at level 16 can roll back to a release that would never delete a kept receipt.
 func TestReceiptsAgeByAClockFromLevel17(t *testing.T) {
 	withCluster(t, fsm.LevelProducts, true, func(t *testing.T, w *world) {
