@@ -61,7 +61,8 @@ func (f *ErasureFilter) Pass(e SavedEntry) (_ SavedEntry, isKept bool) {
 
 // belongsToShard reports whether an entry's hash tag is only a number that selects a slot. A key may have the same digits.
 func belongsToShard(name string) bool {
-	return strings.HasPrefix(name, floorKind) || strings.HasPrefix(name, "y")
+	_, role := RoleOf(name)
+	return role == FloorRole || role == ClockRole
 }
 
 func (f *ErasureFilter) passErased(e SavedEntry, key, rest string) (_ SavedEntry, isKept bool) {
