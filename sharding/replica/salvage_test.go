@@ -562,9 +562,20 @@ func TestSalvageRefusesPagesThatRepeat(t *testing.T) {
 			q.Behind, q.Above = "", 0
 			return read(source, q)
 		})
-		if !errors.Is(err, errPageRepeats) {
+		if !errors.Is(err, errBadPage) {
 			t.Errorf("%s: the merge ends with %v", text, err)
 		}
+	}
+}
+
+func TestSalvageRefusesUncommittedEntriesInAPage(t *testing.T) {
+	plan, read := salvageCase{logs: []string{"lead 6; put a:6.1; known 6.1; put b:6.2"}}.plan(t)
+	_, err := Salvaged(plan, func(source int, q FragmentQuery) (FragmentPage, error) {
+		q.UpTo = q.Extent.High
+		return read(source, q)
+	})
+	if !errors.Is(err, errBadPage) {
+		t.Errorf("the merge ends with %v", err)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-var errPageRepeats = errors.New("a source of the salvage has sent a page that does not advance")
+var errBadPage = errors.New("a source of the salvage has sent a page that does not match the query")
 
 // fragmentReader returns a page of a source, with all values in memory.
 type fragmentReader = func(source int, q FragmentQuery) (FragmentPage, error)
@@ -42,6 +42,9 @@ func (p SalvagePlan) writeCommitted(l Limits, read fragmentReader, note func(Cha
 		if !exists {
 			break
 		}
+		if Number(newest.Number) > p.known { // a table cannot hold such an entry outside its tail
+			return errBadPage
+		}
 
 		if n := len(piece.entries); n > 0 && (n >= l.Entries || bytes+sizeOf(&newest) > l.Bytes) {
 			if err := note(piece); err != nil {
@@ -71,7 +74,7 @@ func (p SalvagePlan) writeTail(l link, read fragmentReader, note func(Change) er
 
 		last := Number(page.Items[len(page.Items)-1].Number)
 		if last <= q.Above {
-			return errPageRepeats
+			return errBadPage
 		}
 		q.Above = last
 
@@ -114,7 +117,7 @@ func (c *fragmentCursor) fill(read fragmentReader) error {
 			return err
 		}
 		if page.More && page.Last <= c.query.Behind {
-			return errPageRepeats
+			return errBadPage
 		}
 
 		c.items = slices.DeleteFunc(page.Items, c.skips)
