@@ -3,8 +3,6 @@
 // group, instance, policy, node, …) are those of package fsm: there is no second
 // set of types.
 //
-// This package is meant for users.
-//
 // A [Client] knows several endpoints and stays with one while it answers, so
 // that a program reads its own writes. When the endpoint fails, the next one
 // takes over; a write is sent again under the same Idempotency-Key, so that it

@@ -2,8 +2,8 @@
 // commands that change them, and the machine that applies a log of commands to
 // an immutable [State].
 //
-// This package is meant for users. Programs need its resources and errors, which package client returns; the commands and
-// the machine are only kept compatible.
+// Its resources and errors, which package client returns, are stable. The commands and the machine
+// can change in any release.
 //
 // The package is pure. Apply reads no clock, no random numbers, no
 // environment and no map in map order; it starts no goroutine and does no I/O.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/fsm/internal/optional"
 )
 
 // SessionCommand is a command of package affinity as a [Command]. The log has the inner one.
@@ -145,8 +144,6 @@ type sessionFleet struct {
 	group string
 	split TrafficSplit
 }
-
-var _ optional.OutgoingFleet = (*sessionFleet)(nil)
 
 // Version implements [affinity.Fleet].
 func (f *sessionFleet) Version() uint64 { return f.tx.Instances.Digest() + f.tx.outgoingVersion() }

@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pacelinehq/paceline/fsm/internal/optional"
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 	"github.com/pacelinehq/paceline/fsm/types"
 )
@@ -15,10 +14,12 @@ const Pools = 3
 
 // Fleet tells a command about the instances of its group.
 type Fleet interface {
-	// Version changes whenever Serving may yield something else.
+	// Version changes whenever Serving or Outgoing may yield something else.
 	Version() uint64
 	// Serving yields the owners whose process serves, and whether each takes new sessions.
 	Serving() iter.Seq2[Owner, bool]
+	// Outgoing returns the instances that are about to stop.
+	Outgoing() map[string]bool
 	// PoolOf returns the pool of an instance that serves.
 	PoolOf(instance string) int
 	// PoolFor returns the pool for the group's nth new session, or for an orphaned one.
@@ -54,10 +55,7 @@ type slotStatus struct {
 }
 
 func statusOf(slots []slot, fleet Fleet) *slotStatus {
-	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots))}
-	if f, knows := fleet.(optional.OutgoingFleet); knows {
-		s.outgoing = f.Outgoing()
-	}
+	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots)), outgoing: fleet.Outgoing()}
 
 	places := placesOf(slots)
 	for owner, takes := range fleet.Serving() {

@@ -1,8 +1,6 @@
 // Package affinity keeps the sessions of all groups: which instance serves each sticky session,
 // the data of sessions, and the keys that seal cookies. A [Store] holds them, and a
 // [Command] changes them. It is a part of the replicated state, and as pure as package fsm.
-//
-// This package is not meant for users. Its exported names are only kept compatible.
 package affinity
 
 import (

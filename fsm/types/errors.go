@@ -1,7 +1,5 @@
 // Package types has the values that package fsm shares with the packages below it.
 // Other packages use them by their names in fsm.
-//
-// This package is meant for users.
 package types
 
 import (

@@ -73,8 +73,8 @@ func (k Keys) Keyspace(_ context.Context, name string) (*fsm.Keyspace, error) {
 // Behind implements [httpapi.Keys].
 func (Keys) Behind(context.Context, uint64) map[string]int { return nil }
 
-// RecoverAndReport implements [httpapi.Keys].
-func (k Keys) RecoverAndReport(_ context.Context, keyspace string, _ bool) (store.Recovery, error) {
+// Recover implements [httpapi.Keys].
+func (k Keys) Recover(_ context.Context, keyspace string, _ bool) (store.Recovery, error) {
 	_, err := k.alice(keyspace, "alice")
 	return store.Recovery{}, err
 }

@@ -36,7 +36,7 @@ func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint6
 	return status, err
 }
 
-// SendAlarm implements [durablekeys.AlarmSender]. It is for Paceline's own use. Like a client's request,
+// SendAlarm implements [durablekeys.AlarmSender]. Like a client's request,
 // the alarm waits for the owner and wakes a group of size 0, but no access rule or rate limit applies.
 //
 // The proxy's own responses are errors. A 421 is not retried, because it may mean that the alarm was moved or cancelled.

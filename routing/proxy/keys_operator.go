@@ -21,7 +21,7 @@ import (
 // An operator's request comes from the API, and names its key as an alarm does. No access rule, rate limit or maintenance
 // applies to it. From there on it is treated as a client's: it becomes a turn if its owner has turns, and counts in rollouts.
 
-// SendOperatorRequest implements [durablekeys.OperatorSender]. It is for Paceline's own use.
+// SendOperatorRequest implements [durablekeys.OperatorSender].
 func (p *Proxy) SendOperatorRequest(ctx context.Context, request durablekeys.OperatorRequest) (durablekeys.OperatorResponse, error) {
 	t, err := p.ownTarget(request.Group)
 	if err != nil {

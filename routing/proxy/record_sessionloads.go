@@ -8,7 +8,7 @@ import (
 
 // SessionLoads calls visit for each instance that could get a new sticky session, if its service has had requests. It
 // passes the requests of about the last 10 s, and how many were in flight at a time; both include the open ones. It builds
-// on regular calls of [Proxy.Sample], and is for Paceline's own use.
+// on regular calls of [Proxy.Sample].
 func (p *Proxy) SessionLoads(visit func(group, instance string, requests, concurrency float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()

@@ -19,7 +19,7 @@ import (
 // The proxy of a stored shard's leader sends each run of a turn to the key's owner. A run counts at the instance and in
 // rollouts with the status of its reply: that of a client's request as such a request, and any other as an alarm.
 
-// SendTurn implements [durablekeys.TurnSender]. It is for Paceline's own use.
+// SendTurn implements [durablekeys.TurnSender].
 func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 	t, err := p.ownTarget(run.Group)
 	if err != nil {

@@ -27,7 +27,7 @@ type FragmentQuery struct {
 	Above  Number
 }
 
-// FragmentPage is the response to a [FragmentQuery]. It is for Paceline's own use.
+// FragmentPage is the response to a [FragmentQuery].
 type FragmentPage struct {
 	// Items are the newest entries in the order of their keys, or those of a tail. Their source loads the values.
 	Items []logged.Item

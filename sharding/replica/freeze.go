@@ -19,7 +19,7 @@ func (r *Replica) Freeze() Frozen { return Frozen{table: r.table.clone(r.table.k
 // FreezeAll is [Replica.Freeze] with the entries that are not known to be committed. They may have been acknowledged.
 func (r *Replica) FreezeAll() Frozen { return Frozen{table: r.table.clone(r.table.high())} }
 
-// Items returns the entries without reading their values. It is for Paceline's own use.
+// Items returns the entries without reading their values.
 func (f Frozen) Items() logged.Frozen { return frozenItems{f.table} }
 
 // frozenItems implements [logged.Frozen].

@@ -9,7 +9,7 @@ import (
 // A kept value has an expiry that is never reached, and that only orders it. The replica's user moves a mark through that
 // order, and the values before the mark are overdue (ADR 144). The mark is neither stored nor sent.
 
-// KeptFrom is the expiry from which a value stays until its user deletes it. It is for Paceline's own use.
+// KeptFrom is the expiry from which a value stays until its user deletes it.
 const KeptFrom = keytree.KeptFrom
 
 const (

@@ -408,7 +408,7 @@ func TestRecoverTellsEmptyShardsFromLostOnes(t *testing.T) {
 				w.Must(fsm.RecordLeader{Node: "n1", Term: fsmtest.Term + fsm.RecoverTermJump})
 				w.Start("n1", disks["n1"])
 				pass(time.Second)
-				if got, err := w.store("n1").RecoverAndReport(t.Context(), "orders", true); err != nil || got != want {
+				if got, err := w.store("n1").Recover(t.Context(), "orders", true); err != nil || got != want {
 					t.Errorf("the recovery is %+v, %v; want %+v", got, err, want)
 				}
 			})

@@ -13,7 +13,7 @@ import (
 
 // This file is the side of durable keys at the node that is asked; durableserve.go is that of a shard's leader.
 
-// DurableKeys returns the storage of durable keys (ADR 127). It is for Paceline's own use.
+// DurableKeys returns the storage of durable keys (ADR 127).
 func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
@@ -22,7 +22,7 @@ func (s *Store) DurableKeys() interface {
 	return durableKeys{s}
 }
 
-// Repairs returns what the repairs of durable keys need of the store (ADR 130). It is for Paceline's own use.
+// Repairs returns what the repairs of durable keys need of the store (ADR 130).
 func (s *Store) Repairs() repair.Store { return durableKeys{s} }
 
 type durableKeys struct{ store *Store }

@@ -23,7 +23,7 @@ type ledCounts struct {
 	Of int `json:"of"`
 }
 
-// CountDurableKeys implements [durablekeys.Counter]. It is for Paceline's own use.
+// CountDurableKeys implements [durablekeys.Counter].
 func (s *Store) CountDurableKeys(ctx context.Context) (list []durablekeys.Census) {
 	st := s.cfg.Cluster.State()
 	var all []*fsm.Keyspace

@@ -15,7 +15,7 @@ import (
 // The steps of turns (ADR 129) are requests for durable keys that never leave their node, and whose caller waits for the
 // commit later. So a key's next turn can begin before the last one is committed.
 
-// Turns returns what turns need of the store. It is for Paceline's own use.
+// Turns returns what turns need of the store.
 func (s *Store) Turns() turns.Backend { return durableKeys{s} }
 
 // turnStep implements [hookedRequest].

@@ -23,7 +23,7 @@ const (
 // callErase gets the ID of a forced erasure, and returns how far the store has come with it. It needs feature level 15.
 var callErase = rpc.Call[rpc.Text, durablekeys.NodeErasure]{Name: "shard-erase", Timeout: holdsTimeout}
 
-// Eraser returns what removes deleted values of durable keys from the nodes' files (ADR 132). It is for Paceline's own use.
+// Eraser returns what removes deleted values of durable keys from the nodes' files (ADR 132).
 func (s *Store) Eraser() durablekeys.Eraser { return clusterEraser{s} }
 
 // clusterEraser is the side of an erasure at the node that is asked.

@@ -42,7 +42,7 @@ func TestRecoverInMemory(t *testing.T) {
 			n, err := w.Nodes()["n3"].Store.Recover(t.Context(), "carts", true)
 			time.Sleep(time.Second) //archtest:ok virtual time
 			list, _, err2 := w.Nodes()["n3"].Store.List(t.Context(), "carts", "", "", 1000)
-			t.Logf("inMemory=%v: recovered %d shards: %v; values left: %d of 50: %v", inMemory, n, err, len(list), err2)
+			t.Logf("inMemory=%v: recovered %d shards: %v; values left: %d of 50: %v", inMemory, n.Shards, err, len(list), err2)
 			if len(list) != 50 {
 				t.Errorf("inMemory=%v: recover has deleted the values of the process that lives", inMemory)
 			}

@@ -74,21 +74,6 @@ func (s *Store) holds(ctx context.Context, keyspace uint64) ([]held, error) {
 	return list, nil
 }
 
-// Recover gives shards that nobody can serve to the stores that have most of them, and returns how many
-// there were. That loses what only others have, so it is refused while a store does not answer, unless the
-// loss is accepted.
-func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (recovered int, err error) {
-	recovered, _, err = s.RecoverAndCount(ctx, keyspace, acceptLoss)
-	return recovered, err
-}
-
-// RecoverAndCount is [Store.Recover], and also returns how many of the shards came back empty, because no
-// store that answered had data for them.
-func (s *Store) RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error) {
-	r, err := s.RecoverAndReport(ctx, keyspace, acceptLoss)
-	return r.Shards, r.Empty, err
-}
-
 // Recovery counts the shards of a recovery.
 type Recovery struct {
 	// Shards have a leader again, and Empty of them have no data.
@@ -97,8 +82,9 @@ type Recovery struct {
 	Lost int
 }
 
-// RecoverAndReport is [Store.Recover], and also tells the shards that were empty from those that may have lost their data.
-func (s *Store) RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (total Recovery, err error) {
+// Recover gives shards that nobody can serve to the stores that have most of them. That loses what only
+// others have, so it is refused while a store does not answer, unless the loss is accepted.
+func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (total Recovery, err error) {
 	var first recovery
 	for attempt := range recoverAttempts {
 		round, err := s.recoverOnce(ctx, keyspace, acceptLoss)

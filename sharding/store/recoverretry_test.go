@@ -31,8 +31,8 @@ func TestRecoverRepeatsForChangedShards(t *testing.T) {
 		}))
 
 		recovered, err := w.Nodes()["n1"].Store.Recover(t.Context(), "orders", true)
-		if err != nil || lost == 0 || recovered != lost || ledByLostNode() != 0 {
-			t.Errorf("recovered %d of %d shards, and %d are left: %v", recovered, lost, ledByLostNode(), err)
+		if err != nil || lost == 0 || recovered.Shards != lost || ledByLostNode() != 0 {
+			t.Errorf("recovered %d of %d shards, and %d are left: %v", recovered.Shards, lost, ledByLostNode(), err)
 		}
 	})
 }

@@ -352,7 +352,7 @@ func TestStaleReplicasAreNotRecovered(t *testing.T) {
 		}
 
 		want := store.Recovery{Shards: shards, Empty: shards, Lost: shards}
-		if got, err := a.store("n3").RecoverAndReport(t.Context(), "orders", true); err != nil || got != want {
+		if got, err := a.store("n3").Recover(t.Context(), "orders", true); err != nil || got != want {
 			t.Errorf("the recovery is %+v, %v; want %+v", got, err, want)
 		}
 		pass(time.Second)
@@ -379,7 +379,7 @@ func TestStaleReplicasStayDeletedAfterARecoveryAndACrash(t *testing.T) {
 				synced.CompareAndSwap(0, last)
 			}
 		}))
-		if got, err := a.store("n3").RecoverAndReport(t.Context(), "orders", true); err != nil || got.Lost != shards {
+		if got, err := a.store("n3").Recover(t.Context(), "orders", true); err != nil || got.Lost != shards {
 			t.Fatalf("the recovery is %+v, %v", got, err)
 		}
 
@@ -397,8 +397,8 @@ func TestStaleReplicasStayWhileAllShardsHaveLeaders(t *testing.T) {
 	withAbsence(t, orders, 4, func(t *testing.T, a absence) {
 		held := a.held("n3").Bytes
 		a.comeBackDrained(a.leave())
-		if recovered, err := a.store("n1").Recover(t.Context(), "orders", false); err != nil || recovered != 0 {
-			t.Fatalf("%d shards were recovered: %v", recovered, err)
+		if recovered, err := a.store("n1").Recover(t.Context(), "orders", false); err != nil || recovered.Shards != 0 {
+			t.Fatalf("%d shards were recovered: %v", recovered.Shards, err)
 		}
 		if left := a.held("n3").Bytes; left != held {
 			t.Errorf("n3 has kept %d of its %d bytes", left, held)

@@ -91,7 +91,7 @@ type Config struct {
 	SetAside func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	// SetAsidePaths returns the directories that have saved replicas or damaged stores, for the report of an erasure.
 	SetAsidePaths func() []string
-	// OnErasure, unless it is nil, is called before each confirmation of a forced erasure. It is for Paceline's own use.
+	// OnErasure, unless it is nil, is called before each confirmation of a forced erasure.
 	OnErasure func()
 	// SaveCopy is called in the place of SetAside, if it is set. It also gets the deletions, and what the replica proves.
 	SaveCopy func(origin aside.Origin, entries iter.Seq[*Entry]) error

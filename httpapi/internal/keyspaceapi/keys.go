@@ -35,8 +35,8 @@ type Keys interface {
 	Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error)
 	// Behind returns for each node in how many shards of a keyspace it is not known to have all writes yet.
 	Behind(ctx context.Context, keyspace uint64) map[string]int
-	// RecoverAndReport gives shards that nobody can serve to the stores that have most of them.
-	RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
+	// Recover gives shards that nobody can serve to the stores that have most of them.
+	Recover(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
 	// Salvage reports what the damaged stores cannot bring back, and may accept that loss.
 	Salvage(ctx context.Context, acceptLoss bool) (store.Salvage, error)
 	// Await returns when the key may no longer have the revision, or when ctx ends.
@@ -228,7 +228,7 @@ func (h *Handlers) deleteKey(ctx context.Context, c *api.Call, keys Keys) error 
 }
 
 func recoverKeyspace(ctx context.Context, c *api.Call, keys Keys) error {
-	r, err := keys.RecoverAndReport(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
+	r, err := keys.Recover(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
 	if err != nil {
 		return err
 	}

@@ -252,14 +252,8 @@ func invitationText(made *client.NewInvitation) string {
 		advice = "give the new node its own --name, --data-dir and --port-base; other machines can join once the cluster's nodes run with --advertise"
 	}
 
-	join := made.Command
-	if join == "" { // a node of an older version
-		join = "paceline agent --advertise auto --join " + made.Join
-		advice = "add the flags that your nodes usually have, such as --data-dir and --allow-artifacts"
-	}
-
 	return fmt.Sprintf("run this %s before %s:\n\n    %s\n\n%s\nto revoke the invitation: `paceline node uninvite %s`\n",
-		where, made.ExpiresAt.Local().Format(time.DateTime), output.EscapeLines(join), advice, made.ID)
+		where, made.ExpiresAt.Local().Format(time.DateTime), output.EscapeLines(made.Command), advice, made.ID)
 }
 
 func nodeInvitations(env *command.Env) *cobra.Command {

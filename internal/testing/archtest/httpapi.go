@@ -84,7 +84,7 @@ func checkTopicAssertions(c *checker, f *File) {
 		}
 		for n := range ast.Preorder(d) {
 			if assertion, is := n.(*ast.TypeAssertExpr); is && isDependency(assertion.X) {
-				c.report(f, n.Pos(), "resolve an optional interface once, in New")
+				c.report(f, n.Pos(), "put the method into the interface of the dependency")
 			}
 		}
 	}

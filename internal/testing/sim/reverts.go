@@ -250,7 +250,7 @@ func (r *revertRun) recoverShards(ctx context.Context) {
 		}
 
 		try, cancel := context.WithTimeout(ctx, opTimeout)
-		recovery, err := keys.RecoverAndReport(try, name, true) // the old store cannot respond
+		recovery, err := keys.Recover(try, name, true) // the old store cannot respond
 		cancel()
 		r.w.log.add("operator", fmt.Sprintf("recovers %d shards of %s: %v", recovery.Shards, name, err))
 	}
