@@ -70,6 +70,14 @@ func (f *releaseFleet) describe(bin, groupVerb, verb string) {
 	}
 }
 
+// verb returns the release's verb for what is "create" or "update" of a template or a policy today.
+func (f *releaseFleet) verb(today string) string {
+	if f.from.Level <= fsm.LevelProducts {
+		return "put"
+	}
+	return today
+}
+
 // fill stores everything that the release can store, with its own command line and API, and
 // returns what it then reports. With compact, most of it is in a Raft snapshot and the rest in the log.
 func (f *releaseFleet) fill(compact bool) *inventory {
@@ -104,7 +112,7 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if compact {
 		f.compactLog()
 	}
-	f.mustRun(f.old, "template put late --command @sample --label written=last")
+	f.mustRun(f.old, "template "+f.verb("create")+" late --command @sample --label written=last")
 	f.mustRun(f.old, "session data put carts late -d last --type text/plain")
 	if f.secured() {
 		f.fillScaling()
@@ -129,14 +137,14 @@ func (f *releaseFleet) fillGroups() {
 	f.t.Helper()
 	f.writeFile("site/whoami", sitePage)
 	f.writeFile("site/healthz", "")
-	f.describe(f.old, "create", "put") // the first release has no other verb
+	f.describe(f.old, "create", f.verb("create"))
 
 	// A group that stays on an older version of its template, and things that were deleted.
 	for _, line := range []string{
-		"template put pinned --command @sample --env VERSION=1",
+		"template " + f.verb("create") + " pinned --command @sample --env VERSION=1",
 		"group create pinned --template pinned --version 1 --min 1 --max 1",
-		"template put pinned --command @sample --env VERSION=2",
-		"template put gone --command @sample",
+		"template " + f.verb("update") + " pinned --command @sample --env VERSION=2",
+		"template " + f.verb("create") + " gone --command @sample",
 		"template delete gone",
 		"group scale idle 0 --reason holidays --idempotency-key holidays",
 	} {
@@ -310,9 +318,9 @@ var importedLoad = []float64{120, 340.5, 80}
 // fillScaling adds the other kinds of policy, none of which changes a size, and history.
 func (f *releaseFleet) fillScaling() {
 	f.t.Helper()
-	f.mustRun(f.old, "policy put web load --type target --metric requests --target 100000 --mode shadow")
-	f.mustRun(f.old, "policy put web ahead --type predictive --metric requests --target 100000 --mode shadow")
-	f.mustRun(f.old, "policy put idle night --type schedule --duration 8h --ceiling 2 --time-zone Europe/Berlin", "--cron", "0 22 * * *")
+	f.mustRun(f.old, "policy "+f.verb("create")+" web load --type target --metric requests --target 100000 --mode shadow")
+	f.mustRun(f.old, "policy "+f.verb("create")+" web ahead --type predictive --metric requests --target 100000 --mode shadow")
+	f.mustRun(f.old, "policy "+f.verb("create")+" idle night --type schedule --duration 8h --ceiling 2 --time-zone Europe/Berlin", "--cron", "0 22 * * *")
 	f.mustRun(f.old, "autoscaler suspend idle --reason holidays")
 
 	csv := "time,visitors\n"

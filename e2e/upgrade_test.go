@@ -245,17 +245,17 @@ func (f *releaseFleet) lead(n *node) {
 	})
 }
 
-func (f *releaseFleet) putChurn(n *node, version string) {
+func (f *releaseFleet) putChurn(n *node, verb, version string) {
 	f.t.Helper()
 	f.mustInvoke(invocation{
-		bin: f.old, line: "template put -f - -e " + n.api(),
+		bin: f.old, line: "template " + f.verb(verb) + " churn -f - -e " + n.api(),
 		input: "name: churn\ndriver: process\ncommand: '@sample'\nenvironment: {VERSION: v" + version + "}\n" + tolerantCheck,
 	})
 }
 
 func (f *releaseFleet) startChurn() {
 	f.t.Helper()
-	f.putChurn(f.nodes[0], "0")
+	f.putChurn(f.nodes[0], "create", "0")
 	f.mustRun(f.old, "group create churn --template churn --min 1 --max 4 --route --host churn")
 	if f.secured() {
 		f.mustRun(f.old, "group update churn --bake 1ms")
@@ -273,7 +273,7 @@ func (f *releaseFleet) startChurn() {
 // are refused. Each has an idempotency key, so that every node stores its own text of the error.
 func (f *releaseFleet) churn(round string, upgraded, old *node) {
 	f.t.Helper()
-	f.putChurn(upgraded, round)
+	f.putChurn(upgraded, "update", round)
 	f.mustRun(f.old, "group update churn --template churn -e "+old.api())
 	f.mustRun(present(), "group scale churn 2 -e "+old.api())
 	eventually(f.t, 2*settleDeadline, "two healthy instances", func() error {
