@@ -265,6 +265,10 @@ func (f *Fragments) keep(x Extent, t *table) {
 		return
 	}
 
+	if x.Covers { // numbers never fall within one history, so a fragment that has committed more is of a lost one
+		f.sealed[x.Shard] = slices.DeleteFunc(f.sealed[x.Shard], func(old fragment) bool { return old.Known > x.High })
+	}
+
 	f.serial++
 	x.Serial, x.Stretch = f.serial, f.holes
 	f.sealed[x.Shard] = append(f.sealed[x.Shard], fragment{x, t})

@@ -10,8 +10,8 @@ import (
 // A salvage chains fragments of several logs, from the newest entry of a shard down to a base. Each link of the chain covers the
 // numbers from its Above to the Above of the link before it. A gap is a range of numbers that no link covers.
 //
-//	n1  base ───────────┤ hole ├─────────────────┤ hole
-//	n2  base ─────┤ hole ├───────────┤ hole ├──────────────► the end, proven by the last stretch of n2
+//	n1  base ───────────────┤ hole ├───────────────────────► the end, proven by the last stretches of both
+//	n2  base ─────┤ hole ├───────────┤ hole ├──────────────►
 
 // Source is a store that has responded to a salvage: a damaged one, or one that is open.
 type Source struct {
@@ -44,9 +44,10 @@ func (v SalvageVerdict) String() string { return [...]string{"in doubt", "lost",
 // SalvagePlan says how one shard is put together again.
 type SalvagePlan struct {
 	Verdict SalvageVerdict
-	// Missing counts the entry numbers that are known to lie in gaps. It is above 0 exactly if the verdict is [Lost]. A gap
-	// that spans epochs may hide more, because nothing says where the earlier ones ended.
+	// Missing counts the entry numbers that are known to lie in gaps. It is above 0 exactly if the verdict is [Lost].
 	Missing uint64
+	// IsCounted is set if the shard lacks nothing but the entries that Missing counts.
+	IsCounted bool
 
 	shard ID
 	// offers are the fragments that may be used, the preferred ones first.
@@ -75,6 +76,9 @@ type link struct {
 
 // gap is the numbers in (above, upTo].
 type gap struct{ above, upTo Number }
+
+// spansEpochs reports whether the gap has the end of an epoch. Nothing says how many entries that had.
+func (g gap) spansEpochs() bool { return g.above.epoch() != g.upTo.epoch() }
 
 // Concerns reports whether the fragment has keys of a shard.
 func (x Extent) Concerns(k *fsm.Keyspace, shard int) bool {
@@ -112,12 +116,13 @@ func PlanSalvage(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source)
 
 	missing := p.countMissing()
 	switch {
-	case slices.ContainsFunc(sources, func(s Source) bool { return s.HasLostHistory }):
+	case mayMixHistories(k, shard, row, sources):
 		p.Verdict = InDoubt
 	case missing > 0:
 		p.Verdict, p.Missing = Lost, missing
+		p.IsCounted = isEndProven && !slices.ContainsFunc(p.gaps, gap.spansEpochs) // as the lowest gap does if there is no base
 	case hasBase && len(p.gaps) == 0 && isEndProven:
-		p.Verdict = Whole
+		p.Verdict, p.IsCounted = Whole, true
 	}
 
 	for _, l := range p.links { // a fragment cannot undo what it knows to be committed
@@ -129,6 +134,16 @@ func PlanSalvage(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source)
 	p.epoch = max(top.Epoch, p.known.epoch())
 	return p
 }
+
+// mayMixHistories reports whether a source may have numbers of a history that the cluster has lost. They cannot be compared
+// with those of the present one.
+func mayMixHistories(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source) bool {
+	isAhead := func(x Extent) bool { return x.Concerns(k, shard) && x.isAheadOf(row) }
+	return slices.ContainsFunc(sources, func(s Source) bool { return s.HasLostHistory || slices.ContainsFunc(s.Extents, isAhead) })
+}
+
+// isAheadOf reports whether the fragment has an epoch that the newest row has not reached, which only a lost history explains.
+func (x Extent) isAheadOf(row fsm.Replicas) bool { return len(row.InSync) > 0 && x.Epoch > row.Epoch }
 
 // offersOf returns the fragments that may go into a shard: those of the own store, then those of stores in sync, then the others.
 func offersOf(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source) (offers []offer) {
@@ -143,6 +158,7 @@ func offersOf(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source) (o
 	isInSync := func(o offer) bool {
 		return len(row.InSync) == 0 || slices.Contains(row.InSync, sources[o.source].Store)
 	}
+	offers = slices.DeleteFunc(offers, func(o offer) bool { return o.isAheadOf(row) && !isInSync(o) })
 	if slices.ContainsFunc(offers, func(o offer) bool { return o.Epoch >= row.Alone }) {
 		for n := range offers {
 			offers[n].predatesLoss = offers[n].Epoch < row.Alone
@@ -172,14 +188,12 @@ func (p *SalvagePlan) top() (top Extent) {
 // isEndProven reports whether no acknowledged write lies above the end. A store in sync has every such write, so it proves
 // that with a covering fragment behind its last hole.
 //
-// A damaged log may also have lost its tail without a trace. So its proof counts only if all stores in sync have shown their
-// fragments, or if a second one agrees.
+// A damaged log may also have lost its tail without a trace. So its proof counts only if a second one agrees, or if no other
+// store is in sync.
 func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source) bool {
 	provers := map[uint64]bool{}
-	heard := map[uint64]bool{}
 	for _, o := range p.offers {
 		s := sources[o.source]
-		heard[s.Store] = true
 
 		// Without a row that names anybody, a store can only prove that it gets back all that it had.
 		isWitness := slices.Contains(row.InSync, s.Store) || len(row.InSync) == 0 && s.IsOwn
@@ -193,8 +207,7 @@ func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source
 		provers[s.Store] = true
 	}
 
-	isAnySilent := slices.ContainsFunc(row.InSync, func(store uint64) bool { return !heard[store] })
-	return len(provers) >= 2 || len(provers) == 1 && !isAnySilent
+	return len(provers) >= 2 || len(provers) == 1 && len(row.InSync) <= 1
 }
 
 // serves reports whether a fragment can supply the numbers from its Above up to one of the shard's history.

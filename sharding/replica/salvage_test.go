@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -159,7 +160,8 @@ func Salvaged(p SalvagePlan, read fragmentReader) (*Replica, error) {
 // describeValues lists the newest values. Those that are not committed have a question mark.
 func describeValues(r *Replica) string {
 	var list []string
-	r.ScanNewest("", func(e *Entry) bool {
+	r.table.ascend("", func(i item) bool {
+		e := EntryOf(i, nil)
 		switch {
 		case e.Deleted:
 		case e.Number > r.table.known:
@@ -176,8 +178,10 @@ func describeValues(r *Replica) string {
 type salvageCase struct {
 	name string
 	logs []string
-	// inSync is all stores if it is nil.
-	inSync  []uint64
+	// If inSync is nil, each log is on two stores, so that it can prove an end, and all stores are in sync.
+	inSync []uint64
+	// epoch is that of the row; 0 for one above all logs.
+	epoch   uint64
 	alone   uint64
 	isSplit bool
 	// alter, if set, changes the sources.
@@ -185,7 +189,9 @@ type salvageCase struct {
 
 	verdict SalvageVerdict
 	missing uint64
-	values  string
+	// isCounted is that of a lost shard.
+	isCounted bool
+	values    string
 }
 
 var salvageCases = []salvageCase{
@@ -211,7 +217,7 @@ var salvageCases = []salvageCase{
 			"lead 6; put a:6.1; hole; put c:6.4; known 6.4",
 			"begin; count 6; put a:6.1 b:6.2; hole; put c:6.4",
 		},
-		verdict: Lost, missing: 1, values: "a:6.1 b:6.2 c:6.4",
+		verdict: Lost, missing: 1, isCounted: true, values: "a:6.1 b:6.2 c:6.4",
 	},
 	{
 		name: "a loose fragment has a newer value from a gap",
@@ -219,7 +225,17 @@ var salvageCases = []salvageCase{
 			"lead 6; put a:6.1; hole; put c:6.4; known 6.4",
 			"hole; add a:6.3; hole",
 		},
-		verdict: Lost, missing: 2, values: "a:6.3 c:6.4",
+		verdict: Lost, missing: 2, isCounted: true, values: "a:6.3 c:6.4",
+	},
+	{
+		name:    "a gap, and a base in a hole",
+		logs:    []string{"hole; put a:6.5; hole; put c:6.7; known 6.7"},
+		verdict: Lost, missing: 1, values: "a:6.5 c:6.7",
+	},
+	{
+		name:    "a gap that spans epochs",
+		logs:    []string{"lead 6; put a:6.1; hole; put b:7.2; known 7.2"},
+		verdict: Lost, missing: 1, values: "a:6.1 b:7.2",
 	},
 	{
 		name:    "a commit note proves writes in the last hole",
@@ -293,7 +309,7 @@ var salvageCases = []salvageCase{
 			"hole; put c:6.3; lead 8; put d:8.1; known 8.1",
 			"begin; add a:6.1; upto 6.1; count 6; lead 7; put b:7.1; hole",
 		},
-		verdict: Lost, missing: 1, values: "a:6.1 c:6.3 d:8.1",
+		verdict: Lost, missing: 1, isCounted: true, values: "a:6.1 c:6.3 d:8.1",
 	},
 	{
 		name: "a deposed leader has a longer tail",
@@ -431,6 +447,7 @@ var salvageCases = []salvageCase{
 	{
 		name:    "a silent store in sync, and one that has responded twice",
 		logs:    []string{"lead 6; put a:6.1; known 6.1", "lead 6; put a:6.1; known 6.1"},
+		inSync:  []uint64{1, 2},
 		alter:   func(s []Source) { s[1].Store = 1 },
 		verdict: InDoubt, values: "a:6.1",
 	},
@@ -443,7 +460,20 @@ var salvageCases = []salvageCase{
 	},
 	{
 		name:    "a log that has lost its tail without a trace",
-		logs:    []string{"lead 6; put a:6.1", "hole; put b:6.2; known 6.2; hole"},
+		logs:    []string{"lead 6; put a:6.1", "hole; put b:6.2; known 6.2", "begin; count 6; put a:6.1; hole"},
+		inSync:  []uint64{1, 2, 3},
+		verdict: Whole, values: "a:6.1 b:6.2",
+	},
+	{
+		name:    "a log that may have lost its tail, and all others end in holes",
+		logs:    []string{"hole; put b:6.2; known 6.2", "lead 6; put a:6.1; hole", "begin; count 6; put a:6.1 b:6.2; hole"},
+		inSync:  []uint64{1, 2, 3},
+		verdict: InDoubt, values: "a:6.1 b:6.2",
+	},
+	{
+		name:    "the only store in sync proves its end",
+		logs:    []string{"hole; put b:6.2; known 6.2", "lead 6; put a:6.1; hole"},
+		inSync:  []uint64{1},
 		verdict: Whole, values: "a:6.1 b:6.2",
 	},
 	{
@@ -464,16 +494,37 @@ var salvageCases = []salvageCase{
 		alter:   func(s []Source) { s[0].HasLostHistory = true },
 		verdict: InDoubt, values: "a:6.1",
 	},
+	{
+		name:    "the rewrite of a table from a lost history is in a hole",
+		logs:    []string{"lead 500; put a:500.1; known 500.1; hole; lead 401; put b:401.1; known 401.1"},
+		verdict: InDoubt, values: "b:401.1",
+	},
+	{
+		name: "a store out of sync is ahead of the row", epoch: 401,
+		logs:    []string{"lead 401; put b:401.1; known 401.1", "lead 500; put a:500.1; known 500.1"},
+		inSync:  []uint64{1},
+		verdict: InDoubt, values: "b:401.1",
+	},
+	{
+		name: "a store in sync is ahead of the row", epoch: 401,
+		logs:    []string{"lead 500; put a:500.1; known 500.1"},
+		verdict: InDoubt, values: "a:500.1",
+	},
 	{name: "nothing is left", logs: []string{"hole"}, verdict: InDoubt},
 	{name: "an empty shard", logs: []string{"lead 6"}, verdict: Whole},
 }
 
 func (c salvageCase) plan(t *testing.T) (SalvagePlan, fragmentReader) {
 	t.Helper()
-	row := fsm.Replicas{InSync: slices.Clone(c.inSync), Alone: c.alone}
+	row := fsm.Replicas{InSync: slices.Clone(c.inSync), Epoch: cmp.Or(c.epoch, 1000), Alone: c.alone}
+	logs := c.logs
+	if c.inSync == nil {
+		logs = slices.Repeat(logs, 2)
+	}
+
 	var scripts []*script
 	var sources []Source
-	for n, text := range c.logs {
+	for n, text := range logs {
 		s := replayScript(t, text)
 		scripts = append(scripts, s)
 		sources = append(sources, Source{Store: uint64(n + 1), IsOwn: n == 0, Holes: s.Holes(), Extents: s.Extents(unsplit.ID)})
@@ -498,6 +549,9 @@ func TestSalvageCases(t *testing.T) {
 			plan, read := c.plan(t)
 			if plan.Verdict != c.verdict || plan.Missing != c.missing {
 				t.Errorf("the shard is %v with %d missing, want %v with %d", plan.Verdict, plan.Missing, c.verdict, c.missing)
+			}
+			if want := c.isCounted || c.verdict == Whole; plan.IsCounted != want {
+				t.Errorf("IsCounted is %t, want %t", plan.IsCounted, want)
 			}
 
 			r, err := Salvaged(plan, read)

@@ -58,7 +58,7 @@ func TestSalvageWalks(t *testing.T) {
 
 	t.Logf("%v; %d whole shards have several links", verdicts, chained)
 	all := verdicts[replica.Whole] + verdicts[replica.Lost] + verdicts[replica.InDoubt]
-	if verdicts[replica.Whole] < all/4 || verdicts[replica.Lost] < all/200 || chained < all/200 {
+	if verdicts[replica.Whole] < all/5 || verdicts[replica.Lost] < all/200 || chained < all/200 {
 		t.Error("the walks salvage too little")
 	}
 }
@@ -72,7 +72,7 @@ type shardValues struct {
 func (w *world) shardValues(r *replica.Replica, shard int) shardValues {
 	v := shardValues{shard: shard}
 	for n, key := range keys {
-		if e := r.Newest(key); e != nil && !e.Deleted && shardOf(w.newest(), key) == shard {
+		if e := newestEntry(r, key); e != nil && !e.Deleted && shardOf(w.newest(), key) == shard {
 			v.numbers[n] = e.Number
 		}
 	}
@@ -169,7 +169,7 @@ func (w *world) cutLog(n *node, random *rand.Rand) *replica.Fragments {
 			f.Hole()
 		}
 	}
-	if isCut[len(notes)] || n.disk.id == w.liar { // no rule can see a lost tail if the other logs end in holes
+	if isCut[len(notes)] {
 		f.Hole()
 	}
 	f.End()
@@ -205,7 +205,7 @@ func (w *world) checkWhole(r *replica.Replica, shard int, row fsm.Replicas, past
 
 	for _, key := range keys {
 		if shardOf(state, key) != shard {
-			if r.Newest(key) != nil {
+			if newestEntry(r, key) != nil {
 				return fmt.Errorf("it has key %s of another shard", key)
 			}
 			continue
@@ -214,7 +214,7 @@ func (w *world) checkWhole(r *replica.Replica, shard int, row fsm.Replicas, past
 			return fmt.Errorf("it lacks %s, which a client was told", told)
 		}
 
-		e := r.Committed(key)
+		e := committedEntry(r, key)
 		if e == nil {
 			continue
 		}
@@ -234,7 +234,7 @@ func (w *world) checkWhole(r *replica.Replica, shard int, row fsm.Replicas, past
 
 // hasSalvaged reports whether a table has a write or a later one of its key, which may be a deletion that it has forgotten.
 func (w *world) hasSalvaged(r *replica.Replica, write *ghost) bool {
-	if e := r.Newest(write.key); e != nil {
+	if e := newestEntry(r, write.key); e != nil {
 		return w.ghosts[written{write.key, e.Number}].at(write.depth) == write
 	}
 	for _, g := range w.ghosts {
