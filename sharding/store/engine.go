@@ -43,6 +43,8 @@ type identity struct {
 	Unerased int64 `json:"unerased"`
 	// Replaces is the last record before a rewrite of all shards, which may be unfinished. Earlier releases ignore it.
 	Replaces uint64 `json:"replaces,omitempty"`
+	// Lost are the shards that a salvage has left with an accepted loss, until they have new epochs. Earlier releases ignore it.
+	Lost []replica.ID `json:"lost,omitempty"`
 }
 
 // The time between two attempts to attach a store.

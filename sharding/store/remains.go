@@ -33,6 +33,8 @@ type remains struct {
 	layouts layouts
 	lineage *lineage
 	holes   int
+	// spansLoss is set if changes precede the handling of a lost history. A hole may hide that their tables were replaced.
+	spansLoss bool
 
 	mu        sync.Mutex // guards the tables after the scan
 	fragments *replica.Fragments
@@ -47,6 +49,7 @@ type remainsScan struct {
 	first uint64
 	// isIdentityLast is set if no hole follows the last identity.
 	isIdentityLast bool
+	hasChanges     bool
 }
 
 // readRemains scans the files of a node's store, and counts the records in progress.
@@ -104,11 +107,17 @@ func (s *remainsScan) replay(record []byte) error {
 		s.self, s.isIdentityLast = self, true
 		return nil
 	case recordChanges:
+		s.hasChanges = true
 		return replayWhole(body, replica.ReadNotes, s.fragments.Replay)
 	case recordMulti:
 		return replayWhole(body, multi.ReadNotes, s.multi.Replay)
 	case recordLayout:
-		return errors.Join(s.layouts.replay(body), s.lineage.replay(body))
+		handled := len(s.lineage.known.Handled)
+		err := errors.Join(s.layouts.replay(body), s.lineage.replay(body))
+		if s.hasChanges && len(s.lineage.known.Handled) > handled {
+			s.spansLoss = true
+		}
+		return err
 	}
 	return errors.New("unknown record type")
 }

@@ -65,8 +65,6 @@ type StagedLog = interface {
 type repairer struct {
 	*Store
 	damaged damagedFiles
-	// lost are the shards that the last salvage has left with an accepted loss, until they have new epochs.
-	lost []shardLoss
 	// advisedAt has the times at which the advices about the present files were logged.
 	advisedAt map[string]time.Time
 }

@@ -12,6 +12,7 @@ func (e *engine) replay(record []byte, at uint64) error {
 	case len(record) > 0 && record[0] == recordOpened:
 		// A record of an earlier release has none of these fields, and its log may have deleted values.
 		e.self.Keeps, e.self.Replaces, e.self.Unerased = 0, 0, e.cluster.Now().UnixMilli()
+		e.self.Lost = nil
 		return json.Unmarshal(record[1:], &e.self)
 	case len(record) > 0 && record[0] == recordChanges:
 		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 const (
@@ -113,7 +114,7 @@ func (s *salvager) round(ctx context.Context) outcome {
 		s.waitFor(refusal.advice)
 		return notYet
 	case s.remains.store == nil:
-		s.waitFor("its files are not those of a store that the cluster knows; " + refusal.advice)
+		s.waitFor("its files cannot be salvaged (they are not those of a store that the cluster knows); " + refusal.advice)
 		return notYet
 	}
 
@@ -177,7 +178,6 @@ func (s *salvager) merge(ctx context.Context, p salvagePlan) outcome {
 		s.cfg.Logger.Error("salvaging the store with an accepted loss",
 			"keyspace", k.Keyspace, "lostShards", k.Lost, "shardsInDoubt", k.InDoubt, "missingChanges", k.Missing)
 	}
-	s.lost = p.loss.Shards
 	path, result := s.install(s.damage)
 	if result == renewed {
 		s.cfg.Logger.Warn("salvaged the damaged store from the logs of all nodes", "error", s.damage, "shards", len(p.shards), "damagedFiles", path)
@@ -197,40 +197,47 @@ func (s *salvager) adviseOnFailure(ctx context.Context, err error) {
 
 // beginNewEpochs makes one store the only one in sync in each shard that a salvage has left with a loss, as a recovery does.
 // That ends what the owners of durable keys have cached, and a better replica that returns later is saved before it is replaced.
-func (r *repairer) beginNewEpochs(ctx context.Context, own uint64) {
+func (r *repairer) beginNewEpochs(ctx context.Context, e *engine) error {
+	lost := e.self.Lost
+	if len(lost) == 0 {
+		return nil
+	}
+
 	var err error
-	for attempt := 0; len(r.lost) > 0 && attempt < recoverAttempts; attempt++ {
-		err = r.proposeAlone(ctx, own)
+	for attempt := 0; len(lost) > 0 && attempt < recoverAttempts; attempt++ {
+		lost, err = r.proposeAlone(ctx, e.number, lost)
 		if err != nil && !async.Sleep(ctx, reopenPause) {
-			return
+			return ctx.Err()
 		}
 	}
-
-	if len(r.lost) > 0 {
-		r.cfg.Logger.Error("cannot begin new epochs in the salvaged shards; restart the instances that own durable keys in them", "shards", len(r.lost), "error", err)
+	if len(lost) > 0 {
+		r.cfg.Logger.Error("cannot begin new epochs in the salvaged shards; restart the instances that own durable keys in them", "shards", len(lost), "error", err)
 	}
-	r.lost = nil
+
+	e.self.Lost = nil
+	return e.noteIdentity()
 }
 
-// proposeAlone makes one attempt, and forgets the shards of each keyspace that is done.
-func (r *repairer) proposeAlone(ctx context.Context, own uint64) error {
+// proposeAlone makes one attempt, and returns the shards of the keyspaces that are not done.
+func (r *repairer) proposeAlone(ctx context.Context, own uint64, lost []replica.ID) ([]replica.ID, error) {
 	ctx, cancel := context.WithTimeout(fsm.WithActor(ctx, "store of "+r.cfg.Node), repairTimeout)
 	defer cancel()
 
 	serving := retirement{witnesses: r.witnesses(ctx, r.cfg.Cluster.State())}
 	st, err := r.cfg.Cluster.StrongState(ctx)
 	if err != nil {
-		return err
+		return lost, err
 	}
 
 	for name, k := range st.Keyspaces.All() {
+		keyspace := replica.IDOf(k, 0).Keyspace
 		var changes []fsm.ReplicaChange
-		for _, shard := range r.lost {
-			if shard.Keyspace != name || k.Multi() {
+		for _, id := range lost {
+			if id.Keyspace != keyspace || k.Multi() {
 				continue
 			}
 
-			n, exists := shard.ID.NumberIn(k)
+			n, exists := id.NumberIn(k)
 			row, _ := st.ReplicasAt(name, n)
 			if exists && slices.Contains(row.InSync, own) {
 				changes = append(changes, fsm.ReplicaChange{Shard: n, Version: row.Version, Lead: serving.witnessIn(row, own), Alone: true})
@@ -240,15 +247,13 @@ func (r *repairer) proposeAlone(ctx context.Context, own uint64) error {
 		if len(changes) > 0 {
 			result, err := r.cfg.Cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: name, Term: st.Term(), Changes: changes})
 			if err != nil {
-				return err
+				return lost, err
 			}
 			if changed, _ := result.Value.(int); changed < len(changes) {
-				return errors.New("the shards keep changing")
+				return lost, errors.New("the shards keep changing")
 			}
 		}
-		r.lost = slices.DeleteFunc(r.lost, func(s shardLoss) bool { return s.Keyspace == name })
+		lost = slices.DeleteFunc(lost, func(id replica.ID) bool { return id.Keyspace == keyspace })
 	}
-
-	r.lost = nil // the rest is of deleted keyspaces
-	return nil
+	return nil, nil // the rest is of deleted keyspaces
 }

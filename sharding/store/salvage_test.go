@@ -422,6 +422,7 @@ func TestSalvageOfALinkedDirectoryLeavesTheFilesBesideIt(t *testing.T) {
 	tier.Require(t, tier.CI)
 	withFiles(t, 1, func(t *testing.T, w onFiles) {
 		w.cutPowerWithHoles("b")
+		before := w.aloneIn("b")
 		dir := w.dir("n1")
 		if err := errors.Join(os.Rename(dir, dir+".linked"), os.Symlink(dir+".linked", dir)); err != nil {
 			t.Fatal(err)
@@ -439,7 +440,86 @@ func TestSalvageOfALinkedDirectoryLeavesTheFilesBesideIt(t *testing.T) {
 		w.boot("n1")
 		w.written["b"] = ""
 		w.wantWritten()
+		alone := w.aloneIn("b")
+		if alone <= before {
+			t.Error("the loss has begun no new epochs")
+		}
+
+		w.Kill("n1")
+		w.boot("n1")
+		w.wantWritten()
+		if w.aloneIn("b") != alone {
+			t.Error("a restart has begun new epochs again")
+		}
 	})
+}
+
+func (w onFiles) aloneIn(key string) uint64 {
+	row, _ := w.State().ReplicasAt(lotsData, w.shardOf(key))
+	return row.Alone
+}
+
+func TestSalvageDoubtsALogThatSpansALostHistory(t *testing.T) {
+	withFiles(t, 3, func(t *testing.T, w onFiles) {
+		w.save("early")
+		w.CutPower()
+		for _, node := range []string{"n1", "n2", "n3"} {
+			w.disk(node).LostLogs = map[string]uint64{"loss": 1 << 40}
+		}
+		w.boot("n1", "n2", "n3")
+		w.wantWritten()
+		w.Until("the shards have settled", func() bool { return settled(w.World, lotsData, "n1") })
+
+		w.cutPowerWithHoles("a", "b", "c")
+		w.boot("n1", "n2", "n3")
+		w.awaitAdvice("keyspace lots-data may have lost writes", "n1", "n2", "n3")
+		w.salvage(true)
+		w.wantWritten()
+	})
+}
+
+// A loss that is not counted shows no change in its numbers when it grows.
+func TestSalvageAsksAgainAfterANewHole(t *testing.T) {
+	withFiles(t, 1, func(t *testing.T, w onFiles) {
+		free := limitSpace(w, "n1")
+		w.save("early")
+		w.saveInEveryShard("before")
+		w.CutPower()
+		w.disk("n1").LostLogs = map[string]uint64{"loss": 1 << 40} // leaves all shards in doubt
+		w.boot("n1")
+		w.wantWritten()
+		w.cutPowerWithHoles("b")
+
+		w.boot("n1")
+		w.awaitAdvice(acceptCommand, "n1")
+		w.salvage(true)
+		w.awaitAdvice("free disk space", "n1")
+
+		w.zero("n1", "early")
+		free.Store(1 << 30)
+		w.awaitAdvice(acceptCommand, "n1")
+		w.wantClosed("n1")
+	})
+}
+
+func TestSalvageListsADamagedStoreThatHasNoAdviceYet(t *testing.T) {
+	withFiles(t, 3, func(t *testing.T, w onFiles) {
+		w.Kill("n3").OpenTime = 30 * time.Second
+		w.boot("n3")
+		w.markDamaged("n2", "n3") // n2 is open, and its condition is outdated
+
+		if report := w.salvage(false); len(report.Stores) != 1 || report.Stores[0].Node != "n3" || !strings.Contains(report.Stores[0].Advice, "still reading") {
+			t.Errorf("the report is %+v", report)
+		}
+	})
+}
+
+func (w onFiles) markDamaged(nodes ...string) {
+	for _, node := range nodes {
+		row, _ := w.State().Nodes.Get(node)
+		damage := []fsm.NodeCondition{{Type: fsm.ConditionStoreDamaged, Message: "corrupt"}}
+		w.Must(fsm.RecordConditions{Node: node, Incarnation: row.Incarnation, Term: fsmtest.Term, Conditions: damage})
+	}
 }
 
 // The leader is dead, and its two followers are damaged. A fourth store could take the shards over, empty.
@@ -447,11 +527,7 @@ func TestSalvageComesBeforeARecovery(t *testing.T) {
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.cutPowerWithHoles("b", "b")
 		w.boot("n1", "n2")
-		for _, node := range []string{"n1", "n2"} {
-			row, _ := w.State().Nodes.Get(node)
-			damage := []fsm.NodeCondition{{Type: fsm.ConditionStoreDamaged, Message: "corrupt"}}
-			w.Must(fsm.RecordConditions{Node: node, Incarnation: row.Incarnation, Term: fsmtest.Term, Conditions: damage})
-		}
+		w.markDamaged("n1", "n2")
 		w.Start("n4", &storetest.Disk{})
 
 		_, err := w.Nodes()["n4"].Store.Recover(w.context(), lotsData, true)

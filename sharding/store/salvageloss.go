@@ -27,20 +27,46 @@ type shardLoss struct {
 	Keyspace string     `json:"keyspace"`
 	ID       replica.ID `json:"-"`
 	Shard    int        `json:"shard"`
-	// Missing is the most changes that it is known to lack; 0 if it is only in doubt.
-	Missing uint64 `json:"missing,omitempty"`
+	// Missing counts the changes in its known gaps; 0 if it is only in doubt. IsCounted is set if it lacks no others.
+	Missing   uint64 `json:"missing,omitempty"`
+	IsCounted bool   `json:"counted,omitempty"`
+
+	// holes counts those of each source, by store. hasOpenSource is set if one of them is open and in sync.
+	holes         map[uint64]int
+	hasOpenSource bool
+}
+
+// exceeds reports whether the shard may lack more than it did when its loss was accepted.
+func (s shardLoss) exceeds(accepted shardLoss) bool {
+	switch {
+	case s.Missing > accepted.Missing:
+		return true
+	case s.IsCounted:
+		return false
+	case accepted.IsCounted:
+		return true
+	case s.hasOpenSource: // the damaged sources retire against it
+		return false
+	}
+
+	for store, before := range accepted.holes {
+		if now, exists := s.holes[store]; !exists || now > before {
+			return true
+		}
+	}
+	return false
 }
 
 // covers reports whether the acceptance of this loss also holds for another one.
 func (l *loss) covers(other *loss) bool {
-	accepted := map[replica.ID]uint64{}
+	accepted := map[replica.ID]shardLoss{}
 	for _, shard := range l.Shards {
-		accepted[shard.ID] = shard.Missing
+		accepted[shard.ID] = shard
 	}
 
 	isGreater := func(shard shardLoss) bool {
-		missing, isAccepted := accepted[shard.ID]
-		return !isAccepted || shard.Missing > missing
+		before, isAccepted := accepted[shard.ID]
+		return !isAccepted || shard.exceeds(before)
 	}
 	isNew := func(node string) bool { return !slices.Contains(l.Silent, node) }
 	return !slices.ContainsFunc(other.Shards, isGreater) && !slices.ContainsFunc(other.Silent, isNew)
@@ -49,28 +75,37 @@ func (l *loss) covers(other *loss) bool {
 // KeyspaceLoss lists the shards of a keyspace that a salvage cannot bring back whole.
 type KeyspaceLoss struct {
 	Keyspace string
-	// Lost are known to lack changes, up to Missing in all. InDoubt may lack some.
+	// Lost are known to lack changes, up to Missing in all. InDoubt may lack changes that Missing does not count, so a shard
+	// can be in both lists.
 	Lost, InDoubt []int
 	Missing       uint64
 }
 
 // byKeyspace sums the loss up. A shard that it lists several times counts once, with its highest number.
 func (l *loss) byKeyspace() (list []KeyspaceLoss) {
-	missing := map[string]map[int]uint64{}
-	for _, s := range l.Shards {
-		if missing[s.Keyspace] == nil {
-			missing[s.Keyspace] = map[int]uint64{}
-		}
-		missing[s.Keyspace][s.Shard] = max(missing[s.Keyspace][s.Shard], s.Missing)
+	type worst struct {
+		missing   uint64
+		isInDoubt bool
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(missing)) {
+	shards := map[string]map[int]worst{}
+	for _, s := range l.Shards {
+		if shards[s.Keyspace] == nil {
+			shards[s.Keyspace] = map[int]worst{}
+		}
+		w := shards[s.Keyspace][s.Shard]
+		shards[s.Keyspace][s.Shard] = worst{max(w.missing, s.Missing), w.isInDoubt || !s.IsCounted}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(shards)) {
 		k := KeyspaceLoss{Keyspace: name}
-		for _, shard := range slices.Sorted(maps.Keys(missing[name])) {
-			if n := missing[name][shard]; n > 0 {
+		for _, shard := range slices.Sorted(maps.Keys(shards[name])) {
+			w := shards[name][shard]
+			if w.missing > 0 {
 				k.Lost = append(k.Lost, shard)
-				k.Missing += n
-			} else {
+				k.Missing += w.missing
+			}
+			if w.isInDoubt {
 				k.InDoubt = append(k.InDoubt, shard)
 			}
 		}
@@ -148,6 +183,7 @@ func (s *Store) RepairAdvice() string {
 type repairReport struct {
 	Advice string `json:"advice,omitempty"`
 	Loss   *loss  `json:"loss,omitempty"`
+	IsOpen bool   `json:"open,omitempty"`
 }
 
 func (s *Store) serveSalvage(_ context.Context, accept bool) (repairReport, error) {
@@ -157,7 +193,7 @@ func (s *Store) serveSalvage(_ context.Context, accept bool) (repairReport, erro
 	if accept && s.status.loss != nil {
 		s.status.accepted = *s.status.loss
 	}
-	return repairReport{s.status.advice, s.status.loss}, nil
+	return repairReport{s.status.advice, s.status.loss, s.engine.Load() != nil}, nil
 }
 
 // Salvage describes the damaged stores of a cluster.
@@ -189,8 +225,12 @@ func (s *Store) Salvage(ctx context.Context, acceptLoss bool) (Salvage, error) {
 	reports := callSalvage.Gather(ctx, s.cfg.Cluster, acceptLoss)
 	for node := range st.Nodes.All() {
 		report, hasResponded := reports[node]
-		if !hasResponded && hasCondition(st, node, fsm.ConditionStoreDamaged) {
+		switch {
+		case !hasCondition(st, node, fsm.ConditionStoreDamaged):
+		case !hasResponded:
 			report.Advice = "it does not respond; upgrade the node if it runs 0.8.0 or older, and keep its store directory"
+		case report.Advice == "" && !report.IsOpen:
+			report.Advice = "it is still reading its files; keep its store directory"
 		}
 		if report.Advice == "" && report.Loss == nil {
 			continue

@@ -154,6 +154,17 @@ func (found survey) planShard(k *fsm.Keyspace, shard ownShard, ownNode string) p
 	return plannedShard{ownShard: shard, sources: found.sources, chain: replica.PlanSalvage(k, shard.number, shard.row, sources)}
 }
 
+// holesFor counts the holes of each store that may have anything of a shard.
+func (found survey) holesFor(shard plannedShard) map[uint64]int {
+	holes := map[uint64]int{}
+	for n, s := range found.sources {
+		if shard.mayBeInSync(s.Store) || len(found.extents[n][shard.number]) > 0 {
+			holes[s.Store] = s.Holes
+		}
+	}
+	return holes
+}
+
 func (s ownShard) mayBeInSync(store uint64) bool {
 	return len(s.row.InSync) == 0 || slices.Contains(s.row.InSync, store)
 }
@@ -194,7 +205,10 @@ func (p *salvagePlan) judge(refusal retirement, k *fsm.Keyspace, shard plannedSh
 		return
 	}
 
-	p.loss.Shards = append(p.loss.Shards, shardLoss{Keyspace: k.Name, ID: shard.id, Shard: shard.number, Missing: shard.chain.Missing})
+	p.loss.Shards = append(p.loss.Shards, shardLoss{
+		Keyspace: k.Name, ID: shard.id, Shard: shard.number, Missing: shard.chain.Missing, IsCounted: shard.chain.IsCounted,
+		holes: found.holesFor(shard), hasOpenSource: shard.openSources() > 0,
+	})
 	p.loss.IsEveryReplicaDamaged = p.loss.IsEveryReplicaDamaged || (!isAnySilent && shard.openSources() == 0)
 }
 

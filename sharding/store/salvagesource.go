@@ -158,7 +158,8 @@ func (s remoteSource) readMulti(ctx context.Context, id replica.ID, behind strin
 func (r *remains) openingID() uint64 { return r.opening }
 
 func (r *remains) inventory(keyspace uint64, losses map[string]uint64) inventory {
-	_, hasLostHistory := r.lostFrom(losses)
+	_, isAffected := r.lostFrom(losses)
+	hasLostHistory := isAffected || r.spansLoss
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

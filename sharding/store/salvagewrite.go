@@ -51,7 +51,7 @@ func (s *salvager) fillIfItMayFit(ctx context.Context, log StagedLog, p salvageP
 }
 
 func (s *salvager) fill(ctx context.Context, w *stagedWriter, p salvagePlan) error {
-	if err := w.append(s.remains.firstRecords(s.cfg.Cluster.Now(), s.lostLogs())...); err != nil {
+	if err := w.append(s.remains.firstRecords(s.cfg.Cluster.Now(), s.lostLogs(), p.loss)...); err != nil {
 		return err
 	}
 
@@ -64,8 +64,12 @@ func (s *salvager) fill(ctx context.Context, w *stagedWriter, p salvagePlan) err
 }
 
 // firstRecords returns what the new log says of its store. It is the same store, so it stays in its in-sync sets.
-func (r *remains) firstRecords(now time.Time, losses map[string]uint64) [][]byte {
+func (r *remains) firstRecords(now time.Time, losses map[string]uint64, accepted loss) [][]byte {
 	self := identity{Store: r.store.ID, Opened: r.store.Opened, Inherited: r.self.Inherited, Unerased: now.UnixMilli()}
+	for _, shard := range accepted.Shards {
+		self.Lost = append(self.Lost, shard.ID)
+	}
+
 	records := [][]byte{self.record()}
 	for keyspace, stored := range r.layouts.byKeyspace {
 		records = append(records, layoutRecord{keyspace, stored}.encode())

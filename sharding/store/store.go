@@ -339,7 +339,9 @@ func (s *Store) serve(ctx context.Context, repairer *repairer) (err error) {
 	if err := e.attach(ctx, s.cfg.Incarnation); err != nil {
 		return err
 	}
-	repairer.beginNewEpochs(ctx, e.number)
+	if err := repairer.beginNewEpochs(ctx, e); err != nil {
+		return err
+	}
 	e.space.load = s.Load
 	e.faults = &s.faults
 	if err := s.checkHistory(ctx, e); err != nil {
