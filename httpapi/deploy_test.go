@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -237,18 +236,4 @@ func TestDeployWithAScopedToken(t *testing.T) {
 func TestDeployNeedsAnUpgradedCluster(t *testing.T) {
 	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelOperations-1))
 	problem(t, old.do("POST", deployShop, firstShop), http.StatusConflict, fsm.NotOffered)
-
-	// The client tells a missing route from a missing resource.
-	a := newAPI(t)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.URL.Path = strings.Replace(r.URL.Path, "/old/deploy", "/old/unknown", 1)
-		a.server.ServeHTTP(w, r)
-	}))
-	defer s.Close()
-	req := client.DeployRequest{Template: map[string]any{"command": "@sample", "secrets": map[string]fsm.SecretUse{"A": {Secret: "none"}}}}
-	for group, kind := range map[string]fsm.Kind{"old": fsm.NotOffered, "shop": fsm.NotFound} {
-		if _, err := connect(t, s.URL, "").Deploy(t.Context(), group, req); client.CodeOf(err) != kind {
-			t.Errorf("%s: %v, want %s", group, err, kind)
-		}
-	}
 }

@@ -197,8 +197,8 @@ func TestBackupGivesUpANodeThatKeepsRestarting(t *testing.T) {
 func (b *bank) overtakingDisk() (overtake func()) {
 	const ample, pressed = 1 << 40, 90 << 20
 	disk := b.kill("n2")
-	disk.IsEager, disk.Free = true, new(atomic.Int64)
-	disk.Free.Store(ample)
+	disk.IsEager, disk.FreeBytes = true, new(atomic.Int64)
+	disk.FreeBytes.Store(ample)
 	b.Start("n2", disk)
 	b.runTurns("n2")
 
@@ -207,9 +207,9 @@ func (b *bank) overtakingDisk() (overtake func()) {
 		_, frozenAt := disk.Bounds()
 		for range 20 {
 			b.pass(2 * time.Second)
-			disk.Free.Store(pressed)
+			disk.FreeBytes.Store(pressed)
 			b.pass(time.Second)
-			disk.Free.Store(ample)
+			disk.FreeBytes.Store(ample)
 			if first, _ := disk.Bounds(); first > frozenAt {
 				return
 			}

@@ -88,7 +88,7 @@ func (q FragmentQuery) isOfOtherPart(i item) bool {
 func AppendFragmentQuery(b []byte, q FragmentQuery) []byte {
 	x := q.Extent
 	for _, n := range []uint64{
-		x.Shard.Keyspace, x.Shard.Place(), uint64(x.Serial), uint64(x.Stretch), oneIf(x.Covers),
+		x.Shard.Keyspace, x.Shard.Place(), uint64(x.Serial), uint64(x.Stretch), oneIf(x.Covering),
 		uint64(x.Above), uint64(x.Known), uint64(x.High), uint64(x.Forgot), x.Epoch,
 		q.Part.Keyspace, q.Part.Place(), uint64(q.UpTo), oneIf(q.IsTail), uint64(q.Above),
 	} {
@@ -100,7 +100,7 @@ func AppendFragmentQuery(b []byte, q FragmentQuery) []byte {
 // FragmentQuery takes a query.
 func (r *Reader) FragmentQuery() FragmentQuery {
 	x := Extent{
-		Shard: IDAt(r.Uint(), r.Uint()), Serial: int(r.Uint()), Stretch: int(r.Uint()), Covers: r.Uint() == 1,
+		Shard: IDAt(r.Uint(), r.Uint()), Serial: int(r.Uint()), Stretch: int(r.Uint()), Covering: r.Uint() == 1,
 		Above: Number(r.Uint()), Known: Number(r.Uint()), High: Number(r.Uint()), Forgot: Number(r.Uint()), Epoch: r.Uint(),
 	}
 	return FragmentQuery{

@@ -19,10 +19,10 @@ type Extent struct {
 	// Serial tells the fragments of a log apart, and Stretch counts the holes before this one.
 	Serial  int `json:"serial"`
 	Stretch int `json:"stretch"`
-	// Covers is set if the fragment has the newest entry of each key that was written in (Above, High], and no entry up to
+	// Covering is set if the fragment has the newest entry of each key that was written in (Above, High], and no entry up to
 	// Above. Only a base, whose Above is 0, may lack deletions.
-	Covers bool   `json:"covers"`
-	Above  Number `json:"above"`
+	Covering bool   `json:"covering"`
+	Above    Number `json:"above"`
 	// Known is the number up to which everything is committed, and High the highest number that the fragment has seen.
 	Known Number `json:"known"`
 	High  Number `json:"high"`
@@ -32,7 +32,7 @@ type Extent struct {
 	Epoch uint64 `json:"epoch"`
 }
 
-func (x Extent) isBase() bool { return x.Covers && x.Above == 0 }
+func (x Extent) isBase() bool { return x.Covering && x.Above == 0 }
 
 // extent returns the numbers of a table.
 func (t *table) extent(id ID) Extent {
@@ -47,7 +47,7 @@ func (r *Replica) Extent() (x Extent, exists bool) {
 	}
 
 	x = r.table.extent(r.id)
-	x.Covers = true
+	x.Covering = true
 	x.Forgot = x.Known // it may forget any committed deletion while it is read
 	return x, true
 }
@@ -234,7 +234,7 @@ func (f *Fragments) Extents(keyspace uint64) (list []Extent) {
 func (d *draft) extent() Extent {
 	x := d.table.extent(d.id)
 	if d.covers {
-		x.Covers, x.Above = true, d.above
+		x.Covering, x.Above = true, d.above
 		x.High = max(x.High, d.floor)
 		x.Epoch = max(x.Epoch, x.High.epoch())
 	}
@@ -265,7 +265,7 @@ func (f *Fragments) keep(x Extent, t *table) {
 		return
 	}
 
-	if x.Covers { // numbers never fall within one history, so a fragment that has committed more is of a lost one
+	if x.Covering { // numbers never fall within one history, so a fragment that has committed more is of a lost one
 		f.sealed[x.Shard] = slices.DeleteFunc(f.sealed[x.Shard], func(old fragment) bool { return old.Known > x.High })
 	}
 

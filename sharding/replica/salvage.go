@@ -39,6 +39,7 @@ const (
 	Whole
 )
 
+// String returns the verdict in words.
 func (v SalvageVerdict) String() string { return [...]string{"in doubt", "lost", "whole"}[v] }
 
 // SalvagePlan says how one shard is put together again.
@@ -178,7 +179,7 @@ func offersOf(k *fsm.Keyspace, shard int, row fsm.Replicas, sources []Source) (o
 // top returns the covering fragment with the highest standing, or zero. Its High is the end of the shard.
 func (p *SalvagePlan) top() (top Extent) {
 	for _, o := range p.offers {
-		if o.Covers && cmp.Or(cmp.Compare(o.Epoch, top.Epoch), cmp.Compare(o.High, top.High)) > 0 {
+		if o.Covering && cmp.Or(cmp.Compare(o.Epoch, top.Epoch), cmp.Compare(o.High, top.High)) > 0 {
 			top = o.Extent
 		}
 	}
@@ -196,8 +197,8 @@ func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source
 		s := sources[o.source]
 
 		// Without a row that names anybody, a store can only prove that it gets back all that it had.
-		isWitness := slices.Contains(row.InSync, s.Store) || len(row.InSync) == 0 && s.IsOwn
-		isLast := o.Covers && o.Stretch == s.Holes
+		isWitness := slices.Contains(row.InSync, s.Store) || (len(row.InSync) == 0 && s.IsOwn)
+		isLast := o.Covering && o.Stretch == s.Holes
 		if !isWitness || !isLast || o.High > end || o.Epoch < row.Alone {
 			continue
 		}
@@ -207,13 +208,13 @@ func (p *SalvagePlan) isEndProven(end Number, row fsm.Replicas, sources []Source
 		provers[s.Store] = true
 	}
 
-	return len(provers) >= 2 || len(provers) == 1 && len(row.InSync) <= 1
+	return len(provers) >= 2 || (len(provers) == 1 && len(row.InSync) <= 1)
 }
 
 // serves reports whether a fragment can supply the numbers from its Above up to one of the shard's history.
 func (o offer) serves(need Number) bool {
 	switch {
-	case !o.Covers || need > o.High || need <= o.Above && !o.isBase():
+	case !o.Covering || need > o.High || (need <= o.Above && !o.isBase()):
 		return false
 	case o.predatesLoss && o.Known > need:
 		return false

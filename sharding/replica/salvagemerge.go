@@ -141,7 +141,7 @@ func takeNewest(cursors []*fragmentCursor, read fragmentReader) (newest item, ex
 		if len(c.items) == 0 {
 			continue
 		}
-		if i := c.items[0]; !exists || i.Key < newest.Key || i.Key == newest.Key && i.Number > newest.Number {
+		if i := c.items[0]; !exists || i.Key < newest.Key || (i.Key == newest.Key && i.Number > newest.Number) {
 			newest, exists = i, true
 		}
 	}

@@ -87,7 +87,8 @@ func (w *world) pastValues() map[shardValues]bool {
 		reader := &node{replicas: map[replica.ID]*replica.Replica{}}
 		for _, note := range n.disk.notes {
 			_ = replica.ReadNotes(note.raw, func(id replica.ID, c replica.Change) error {
-				if r := reader.make(id); c.Parts(id) != nil {
+				r := reader.make(id)
+				if c.Parts(id) != nil {
 					reader.divide(id, c, r.ReplaySplit)
 				} else {
 					r.Replay(c)

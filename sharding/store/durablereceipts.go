@@ -174,8 +174,8 @@ func (k receiptKeeper) beat(s *shard, groups retentions) (writes []*Entry) {
 	if !exists {
 		oldest := s.oldestKept()
 		clock = entries.NewReceiptClock(oldest.At, retention.Keep)
-		if s.inheritedClock != nil {
-			clock = *s.inheritedClock
+		if s.inherited.clock != nil {
+			clock = *s.inherited.clock
 		}
 		if len(names) == 0 {
 			names = []string{entries.ReceiptClockName(oldest.Key)}
@@ -189,13 +189,16 @@ func (k receiptKeeper) beat(s *shard, groups retentions) (writes []*Entry) {
 	return writes
 }
 
+// inheritance is what all parts of a split need of an entry that only one of them gets.
+type inheritance struct{ clock *entries.ReceiptClock }
+
 // keepClockForParts remembers the clock of a shard that is about to be split, so that the receipts of all parts keep their age.
 func (s *shard) keepClockForParts() {
 	if s.keyspace == nil || !s.keyspace.IsDurableData() {
 		return
 	}
 	if clock, _, exists := entries.ReadReceiptClock(bookkeeping{s}); exists {
-		s.inheritedClock = &clock
+		s.inherited.clock = &clock
 	}
 }
 

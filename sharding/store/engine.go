@@ -16,7 +16,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -79,8 +78,7 @@ type shard struct {
 	active       bool        // it is in the list of those that may have something to do
 
 	splitAnnounced time.Time // when this leader last heard that the shard is to be split
-	// inheritedClock is the receipt clock of the shard from which this one was split. Only one part gets its entry.
-	inheritedClock *entries.ReceiptClock
+	inherited      inheritance
 }
 
 // Note implements [replica.Journal].

@@ -56,7 +56,7 @@ func (e *engine) divide(s *shard, ids []replica.ID, split func([]*replica.Replic
 	split(to)
 	for _, p := range parts {
 		p.needs.Table = cmp.Or(s.needs.Table, p.needs.Table) // what the whole shard needs is the oldest
-		p.inheritedClock = s.inheritedClock
+		p.inherited = s.inherited
 		p.recount()
 		p.mu.Unlock()
 	}

@@ -131,10 +131,11 @@ func TestAnAlarmKeepsTheIDOfItsTurnWhileTheLevelRises(t *testing.T) {
 func TestAReusedIdempotencyKeyGivesTasksNewIDs(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.chargeOnSchedule()
+		w.setTTL(time.Minute)
 		for _, want := range []string{"200 1", "200 2"} {
 			w.want(w.post("a", `{"alarm": 1, "tasks": [{"body": 1}]}`, withID), want)
 			pass(10 * time.Second)
-			w.skip(3 * durablekeys.DefaultIdempotencyTTL)
+			w.serve(6 * time.Minute)
 		}
 
 		ids := map[string]bool{}

@@ -642,7 +642,7 @@ func TestSalvageReadsAnOpenReplicaOnlyAsItWas(t *testing.T) {
 		words := strings.Fields(note)
 		r.Replay(parseChange(r.id, words[0], words[1:]))
 		page, err := r.ReadFragment(FragmentQuery{Extent: x, Part: r.id, UpTo: x.High})
-		if (err == nil) != isRead || isRead && len(page.Items) != 2 {
+		if (err == nil) != isRead || (isRead && len(page.Items) != 2) {
 			t.Errorf("after %q, the page is %+v (%v)", note, page, err)
 		}
 	}
