@@ -51,6 +51,17 @@ func TestErasureIsConfirmedOnlyByAllNodes(t *testing.T) {
 	})
 }
 
+// `set-aside list` never shows the files of a damaged store, so it must not be the way to check them.
+func TestErasureNamesADamagedStore(t *testing.T) {
+	nodes := durablekeystest.Eraser{{Node: "n1", IsConfirmed: true, SetAside: []string{"/data/store.damaged-1"}}}
+	a := newAPI(t, func(c *httpapi.Config) { c.Eraser = nodes })
+
+	place := want[client.Erasure](t, a.do(http.MethodPost, erasurePath, ""), 200).Remaining[0]
+	if !strings.Contains(place.Description, "damaged store in /data/store.damaged-1 on node n1, with old values of all keyspaces") {
+		t.Errorf("the first remaining place is %+v", place)
+	}
+}
+
 func TestErasureIsCheckedAndAudited(t *testing.T) {
 	trail := &httpapitest.Audit{}
 	a := newAPI(t, func(c *httpapi.Config) { c.Audit = trail })

@@ -78,6 +78,8 @@ func (k receiptKeeper) age(s *shard, now time.Time) (more bool) {
 	if k.agesHere(s) {
 		if clock, _, exists := entries.ReadReceiptClock(bookkeeping{s}); exists {
 			overdue, gone = clock.Limits(now)
+		} else if s.inherited.clock != nil {
+			overdue, gone = s.inherited.clock.Limits(now)
 		}
 	}
 

@@ -110,7 +110,7 @@ func (r *repairer) setAside(damage error) outcome {
 	dir := r.cfg.Directory
 	path, err := dir.SetAside()
 	if err != nil {
-		r.advise(damage, fmt.Sprintf("other nodes have all its data, but it cannot be set aside: %v; stop the node, move all files out of %s, and start it", err, dir.Path()))
+		r.advise(damage, fmt.Sprintf("other nodes have all its data, but it cannot be set aside: %v; stop the node, move all files of %[2]s into a new directory %[2]s.damaged-1, and start it", err, dir.Path()))
 		return reopen
 	}
 
@@ -162,7 +162,7 @@ func (r *repairer) install(damage error) (path string, result outcome) {
 }
 
 func (r *repairer) moveAdvice() string {
-	return fmt.Sprintf("the salvaged files are in %[1]s.salvaged; stop the node, move the files of %[1]s to another directory, move the salvaged ones into %[1]s, and start it",
+	return fmt.Sprintf("the salvaged files are in %[1]s.salvaged; stop the node, move the files of %[1]s into a new directory %[1]s.damaged-1, move the salvaged ones into %[1]s, and start it",
 		r.cfg.Directory.Path())
 }
 

@@ -146,12 +146,19 @@ func areConfirmed(nodes []durablekeys.NodeErasure) bool {
 	return !slices.ContainsFunc(nodes, func(n durablekeys.NodeErasure) bool { return !n.IsConfirmed })
 }
 
+// describeSetAside describes a directory of saved replicas, or the files of a whole store, which no command lists.
+func describeSetAside(node, path, keyspace string) string {
+	if strings.HasSuffix(path, ".set-aside") {
+		return fmt.Sprintf("the copies that node %s has set aside in %s, if any is of keyspace %s; `paceline set-aside list %[3]s` shows them", node, path, keyspace)
+	}
+	return fmt.Sprintf("the files of a damaged store in %s on node %s, with old values of all keyspaces; delete them once no key is missing", path, node)
+}
+
 // remainingPlaces lists where a keyspace's values may remain: first the places that the cluster knows, then those that it cannot know.
 func remainingPlaces(st *fsm.State, keyspace string, nodes []durablekeys.NodeErasure) (places []client.ErasurePlace) {
 	for _, n := range nodes {
 		for _, path := range n.SetAside {
-			places = append(places, client.ErasurePlace{Kind: "set_aside", Node: n.Node, Name: path,
-				Description: fmt.Sprintf("the copies that node %s has set aside in %s, if any is of keyspace %s; `paceline set-aside list %[3]s` shows them", n.Node, path, keyspace)})
+			places = append(places, client.ErasurePlace{Kind: "set_aside", Node: n.Node, Name: path, Description: describeSetAside(n.Node, path, keyspace)})
 		}
 		for _, name := range n.Lost {
 			if isAnotherGroups := name != keyspace && strings.HasSuffix(name, fsm.DurableDataName("")); isAnotherGroups {
