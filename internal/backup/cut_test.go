@@ -50,6 +50,10 @@ func (n hookedNode) Call(ctx context.Context, to, method string, req []byte) ([]
 	return n.Node.Call(context.WithoutCancel(ctx), to, method, req)
 }
 
+func (n hookedNode) CallFiles(ctx context.Context, to, method string, req []byte) ([]byte, error) {
+	return n.Call(ctx, to, method, req)
+}
+
 func (b *bank) backups(keys *store.Store) *backup.Service {
 	return backup.New(backup.Config{
 		Cluster: securedCluster{Cluster: b.Cluster, key: b.key}, Store: keys, Log: slog.New(slog.DiscardHandler),
