@@ -2,11 +2,13 @@ package diagnosis_test
 
 import (
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
@@ -82,7 +84,12 @@ func TestLastCopyDamaged(t *testing.T) {
 	c.addKeyspace(fsm.Keyspace{Replicas: 1}, "n3")
 	c.setConditions("n3", fsm.ConditionStoreDamaged)
 	hint := c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint
-	contains(t, hint, "it may hold the only copy of data of keyspace carts, so keep its store directory")
+	contains(t, hint, "it is checking its files, or has just opened; keep its store directory")
+
+	delete(c.in.Reports, "n3")
+	problems := diagnosis.Diagnose(c.in).Problems
+	damaged := slices.IndexFunc(problems, func(p client.StatusProblem) bool { return p.Code == "store_damaged" })
+	contains(t, problems[damaged].Hint, "it may hold the only copy of data of keyspace carts, so keep its store directory")
 }
 
 func TestDamagedStoreGivesItsOwnAdvice(t *testing.T) {

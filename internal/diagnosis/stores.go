@@ -10,7 +10,8 @@ import (
 
 // damageAdvice says what to do about a node's damaged store; "" if it can repair itself.
 func (d *diagnosis) damageAdvice(n *node) string {
-	if r := d.Reports[n.name]; r.IsRecent(d.Now) && r.StoreAdvice != "" {
+	r := d.Reports[n.name]
+	if r.IsRecent(d.Now) && r.StoreAdvice != "" {
 		return r.StoreAdvice
 	}
 
@@ -20,6 +21,10 @@ func (d *diagnosis) damageAdvice(n *node) string {
 	})
 	if last.None() {
 		return ""
+	}
+
+	if r.IsRecent(d.Now) && d.State.Level() >= fsm.LevelDefaults { // the node would report any obstacle
+		return "it is checking its files, or has just opened; keep its store directory, and check again in a few seconds"
 	}
 
 	data := "some data"
