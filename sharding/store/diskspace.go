@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -121,6 +122,14 @@ func (d *diskSpace) dropBefore(record uint64) error {
 	return err
 }
 
+const overtakenText = "had to delete the snapshot that was being read"
+
+// isOvertaken recognizes [diskSpace.errOvertaken], also in the response of another node.
+func isOvertaken(err error) bool {
+	refusal, isRefusal := errors.AsType[*fsm.Error](err)
+	return isRefusal && strings.HasPrefix(refusal.Message, overtakenText)
+}
+
 // errOvertaken returns the error of a frozen table whose records were dropped. It names the space that the disk would lack
 // now if it had kept them. freedBefore is [diskSpace.freed] at the freeze.
 func (d *diskSpace) errOvertaken(kind fsm.Kind, freedBefore int64) error {
@@ -130,7 +139,7 @@ func (d *diskSpace) errOvertaken(kind fsm.Kind, freedBefore int64) error {
 	defer d.dropping.Unlock()
 	free, _ := d.free() // only a disk that is measured can be pressed
 	missing := needed - free + d.freed.Load() - freedBefore
-	return fsm.Errorf(kind, "node", d.e.node, "had to delete the snapshot that was being read, because its disk lacks at least %d MiB to keep it during writes", max(0, missing)>>20+1).
+	return fsm.Errorf(kind, "node", d.e.node, overtakenText+", because its disk lacks at least %d MiB to keep it during writes", max(0, missing)>>20+1).
 		WithHint("enlarge that disk, or try again when there are fewer writes")
 }
 

@@ -104,7 +104,7 @@ func (s *Store) callShard(ctx context.Context, k *fsm.Keyspace, shard int, metho
 
 func isTransient(err error) bool {
 	kind := fsm.KindOf(err)
-	return (kind == fsm.Unavailable && !isLostValue(err)) || kind == fsm.NoLeader
+	return (kind == fsm.Unavailable && !isLostValue(err) && !isOvertaken(err)) || kind == fsm.NoLeader
 }
 
 // checkUnchanged refuses a keyspace whose shard numbers mean something else in a later state.
