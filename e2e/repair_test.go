@@ -117,6 +117,7 @@ func TestThreeBadBits(t *testing.T) {
 	f.whole()
 	f.reachesNewestLevel()
 	f.fill()
+	f.awaitShards(dataShards) // so that each node has each value
 
 	f.killAll()
 	for key, n := range f.nodes {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -36,6 +37,12 @@ func TestARestoreChargesNothingAgain(t *testing.T) {
 	d.run(old, nil, 0, "cluster recovery-key recovery.key")
 	d.run(old, nil, 0, "deploy shop "+program+" --shard-key path:1 --turns --handles tasks --bake 1ms --env PROVIDER="+server.URL)
 	d.run(old, nil, 0, "keyspace update shop-data --alarms-paused")
+	for _, n := range old.nodes { // each delivers by its own state, which a strong read brings up to date
+		eventually(t, settleDeadline, "the pause on "+n.name, func() error {
+			_, err := old.client(n).GetKeyspace(t.Context(), "shop-data", client.WithConsistency(client.Strong))
+			return err
+		})
+	}
 
 	const order = `{"tasks": [{"name": "order", "body": 1}]}`
 	const charges = 1 + 3 + 1 + 1 + 2

@@ -18,7 +18,7 @@ import (
 
 // serve lets whole minutes pass in steps that are no outage, unlike [world.skip].
 func (w *world) serve(d time.Duration) {
-	pass(time.Second)
+	pass(time.Second + time.Nanosecond) // so that no jump falls on a store's tick
 	for range d / time.Minute {
 		for _, n := range w.Nodes() {
 			n.Skew.Add(int64(time.Minute - time.Second))
