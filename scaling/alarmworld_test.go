@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/sharding"
 )
@@ -132,7 +133,7 @@ func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollo
 	}
 
 	a := shardtrial.Attempt{Instance: owner.ID, IsNew: owner.Release() == w.comparison.New, Epoch: shard.Epoch, Key: key.hash, Began: w.clock(), Ended: w.clock()}
-	a.Kind = w.kind
+	a.Work = durablekeys.TrialWorkOf(w.kind)
 	switch is := w.behaves[owner.Version]; {
 	case is == hangsOnAlarms:
 		key.hung = a

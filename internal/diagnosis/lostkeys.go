@@ -5,38 +5,28 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
-
-// LostKeys sums up a node's copies of one keyspace that show a loss, and that no admin has acknowledged.
-type LostKeys struct {
-	// Since is when the first one was set aside.
-	Since time.Time `json:"since"`
-	// IsProven says that the live keyspace lacked a committed write. Otherwise keys have differed after a lost history.
-	IsProven bool `json:"proven,omitempty"`
-	// Differing is how many keys differed when the copies were compared.
-	Differing int `json:"differing,omitempty"`
-}
 
 // keysLost reports the keyspaces whose copies show a loss. Only the node with a copy knows of it, so no notifier calls a loss
 // resolved while a node with copies is silent.
 func keysLost(d *diagnosis) {
-	sums, nodes := map[string]LostKeys{}, map[string][]string{}
+	sums, nodes := map[string]aside.LostKeys{}, map[string][]string{}
 	for _, n := range d.nodes {
 		for keyspace, l := range d.Reports[n.name].LostKeys {
 			sum := sums[keyspace]
 			// Several nodes may have copies of one shard, so their counts do not add up.
-			sums[keyspace] = LostKeys{earliest(sum.Since, l.Since), sum.IsProven || l.IsProven, max(sum.Differing, l.Differing)}
+			sums[keyspace] = aside.LostKeys{Since: earliest(sum.Since, l.Since), IsProven: sum.IsProven || l.IsProven, Differing: max(sum.Differing, l.Differing)}
 			nodes[keyspace] = append(nodes[keyspace], n.name)
 		}
 	}
 
 	for _, keyspace := range slices.Sorted(maps.Keys(sums)) {
 		hint := lostKeysHint(d.State, keyspace)
-		d.report(keyspace, sums[keyspace].Since, hint, "keyspace %s: %s", keyspace, sums[keyspace].message(nodes[keyspace], d.State.Keyspaces.Has(keyspace)))
+		d.report(keyspace, sums[keyspace].Since, hint, "keyspace %s: %s", keyspace, lostKeysMessage(sums[keyspace], nodes[keyspace], d.State.Keyspaces.Has(keyspace)))
 	}
 
 	if d.hasSilentCopies() {
@@ -71,7 +61,7 @@ func (d *diagnosis) hasSilentCopies() bool {
 	return false
 }
 
-func (l LostKeys) message(nodes []string, exists bool) string {
+func lostKeysMessage(l aside.LostKeys, nodes []string, exists bool) string {
 	text := "writes may be lost, because the cluster has lost a part of its history"
 	if l.IsProven {
 		text = "committed writes are lost, probably because disks were reverted"

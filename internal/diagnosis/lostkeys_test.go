@@ -5,23 +5,23 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/shared/aside"
 )
 
-func (c *cluster) reportLostKeys(node string, l diagnosis.LostKeys) {
+func (c *cluster) reportLostKeys(node string, l aside.LostKeys) {
 	r := c.in.Reports[node]
 	l.Since = c.in.Now
-	r.LostKeys = map[string]diagnosis.LostKeys{"orders": l}
+	r.LostKeys = map[string]aside.LostKeys{"orders": l}
 	c.in.Reports[node] = r
 }
 
 func TestLostKeys(t *testing.T) {
 	c := newCluster(t)
-	c.reportLostKeys("n2", diagnosis.LostKeys{Differing: 5})
+	c.reportLostKeys("n2", aside.LostKeys{Differing: 5})
 	contains(t, c.expect("keys_lost orders")[0].Message, "writes may be lost, because the cluster has lost a part of its history; the keyspace no longer exists")
 
 	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 1}})
-	c.reportLostKeys("n3", diagnosis.LostKeys{IsProven: true, Differing: 3})
+	c.reportLostKeys("n3", aside.LostKeys{IsProven: true, Differing: 3})
 	p := c.expect("keys_lost orders")[0]
 	contains(t, p.Message, "keyspace orders: committed writes are lost, probably because disks were reverted; at least 5 keys differed from the copies that were set aside on n2, n3")
 	contains(t, p.Hint, "paceline set-aside acknowledge orders")
@@ -40,7 +40,7 @@ func TestLostKeys(t *testing.T) {
 func TestLostDurableKeysAreNotToBeAcknowledgedFirst(t *testing.T) {
 	c := newCluster(t)
 	r := c.in.Reports["n2"]
-	r.LostKeys = map[string]diagnosis.LostKeys{"bank-data": {Since: c.in.Now, IsProven: true}}
+	r.LostKeys = map[string]aside.LostKeys{"bank-data": {Since: c.in.Now, IsProven: true}}
 	c.in.Reports["n2"] = r
 
 	hint := c.expect("keys_lost bank-data")[0].Hint

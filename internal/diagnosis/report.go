@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/internal/shared/aside"
 )
 
 // Report is what a node tells the others for their diagnosis. Nodes of different releases exchange
@@ -71,7 +72,7 @@ type Report struct {
 	// Losses are the changes that the node has given up, until an admin acknowledges them.
 	Losses []Loss `json:"losses,omitempty"`
 	// LostKeys has, by keyspace, the losses that the node's copies show, until an admin acknowledges them.
-	LostKeys map[string]LostKeys `json:"lostKeys,omitempty"`
+	LostKeys map[string]aside.LostKeys `json:"lostKeys,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 )
 
 // The names of the kinds of scheduled work that reach an owner.
@@ -13,6 +14,19 @@ const (
 	KindAlarm   = "alarm"
 	KindMessage = "message"
 )
+
+// TrialWorkOf returns what a kind of scheduled work counts as in the trial of a new version.
+func TrialWorkOf(kind string) shardtrial.Work {
+	switch kind {
+	case KindMessage:
+		return shardtrial.Message
+	case KindTask, KindResult:
+		return shardtrial.Task
+	case KindClose:
+		return shardtrial.Closing
+	}
+	return shardtrial.Alarm
+}
 
 // AlarmSender is what the leader of a stored shard needs of its proxy for owners with the storage protocol.
 type AlarmSender interface {

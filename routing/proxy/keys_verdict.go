@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
@@ -51,7 +52,7 @@ func (x *exchange) recordAlarm(v alarmVerdict) {
 		return
 	}
 	if x.shard.turn != nil {
-		a.Kind = x.shard.turn.Kind
+		a.Work = durablekeys.TrialWorkOf(x.shard.turn.Kind)
 	}
 
 	c.mu.Lock()

@@ -2,11 +2,11 @@ package setaside
 
 import (
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/shared/aside"
 )
 
 // Losses sums up the copies that are a problem, by keyspace. It reads only memory.
-func (d *Dir) Losses() (losses map[string]diagnosis.LostKeys) {
+func (d *Dir) Losses() (losses map[string]aside.LostKeys) {
 	type shard struct {
 		keyspace string
 		number   int
@@ -18,7 +18,7 @@ func (d *Dir) Losses() (losses map[string]diagnosis.LostKeys) {
 			continue
 		}
 		if losses == nil {
-			losses = map[string]diagnosis.LostKeys{}
+			losses = map[string]aside.LostKeys{}
 		}
 
 		sum, isKnown := losses[c.Keyspace]

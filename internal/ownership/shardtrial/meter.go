@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 const (
@@ -82,9 +81,20 @@ type Attempt struct {
 	Epoch, Key uint64
 	// Began and Ended are times of the proxy's monotonic clock.
 	Began, Ended time.Duration
-	// Kind tells the kinds of scheduled work apart, which share the meter of alarms. It may be "" for an alarm.
-	Kind string
+	// Work is set only in the meter of alarms.
+	Work Work
 }
+
+// Work tells apart the kinds of scheduled work, which share the meter of alarms.
+type Work uint8
+
+// The kinds of scheduled work. A task's result counts as a task.
+const (
+	Alarm Work = iota
+	Message
+	Task
+	Closing
+)
 
 // Meter collects the attempts of one proxy during one comparison of versions. It is not safe for concurrent use.
 type Meter struct {
@@ -334,12 +344,12 @@ type FailedWork struct {
 }
 
 func failedWorkOf(a Attempt) FailedWork {
-	switch a.Kind {
-	case durablekeys.KindMessage:
+	switch a.Work {
+	case Message:
 		return FailedWork{Messages: true, Key: a.Key}
-	case durablekeys.KindTask, durablekeys.KindResult:
+	case Task:
 		return FailedWork{Tasks: true, Key: a.Key}
-	case durablekeys.KindClose:
+	case Closing:
 		return FailedWork{Closings: true, Key: a.Key}
 	}
 	return FailedWork{Alarms: true, Key: a.Key}

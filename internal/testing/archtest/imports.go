@@ -80,7 +80,7 @@ var families = []layer{
 	{dir: "internal/cron", may: []string{"fsm"}},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/backup/protection", "internal/deploy/permit",
-		"internal/instance/repair", "internal/instance/serving", "internal/ownership/shardrelease", "internal/instance/witness"}},
+		"internal/shared/aside", "internal/instance/repair", "internal/instance/serving", "internal/ownership/shardrelease", "internal/instance/witness"}},
 	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}},
 	{dir: "internal/ownership", may: []string{"fsm"}},
@@ -90,7 +90,7 @@ var families = []layer{
 
 	{dir: "internal/async"},
 	{dir: "internal/input", may: []string{"fsm"}},
-	{dir: "internal/durablekeys", may: []string{"fsm"}},
+	{dir: "internal/durablekeys", may: []string{"fsm", "internal/ownership/shardtrial"}},
 	{dir: "internal/shared"},
 	{dir: "internal/signin"},
 	{dir: "internal/sys"},
