@@ -23,7 +23,7 @@ RACE_MARKS := ^[[:space:]]*go [a-z]|\.Go\(|AfterFunc\(|httptest\.New[A-Za-z]*Ser
 RACE_PKGS   = $(filter $(shell grep -rlE --include='*.go' '$(RACE_MARKS)' . | sed 's|^\.|github.com/pacelinehq/paceline|; s|/[^/]*$$||' | uniq),$(OTHER_PKGS))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The packages of "make test-every-value".
-STORE_PKGS := ./sharding/store ./sharding/job ./internal/durablekeys/turns
+STORE_PKGS := ./keyvalue/store ./keyvalue/job ./durablekeys/turns
 # The tests that call fsmtest.CheckRules.
 MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Value|Watch)?Rules$$
 # What "make test-packages" and "make models" leave out. SKIP adds a pattern.
@@ -47,10 +47,10 @@ export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_hug
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
            internal/input/loadcsv:FuzzRead internal/input/loadcsv:FuzzNumber internal/input/loadcsv:FuzzTime \
            routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/input/dotenv:FuzzRead \
-           internal/input/yamlfile:FuzzParse internal/input/units:FuzzParse internal/node/config:FuzzResolve internal/cert/pemcert:FuzzParse \
-           internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
-           $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers \
-             internal/durablekeys/keyserver:FuzzValues internal/durablekeys/turnjson:FuzzTurn)
+           internal/input/yamlfile:FuzzParse internal/input/units:FuzzParse cmd/node/config:FuzzResolve routing/cert/pemcert:FuzzParse \
+           internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader volumes/volumecopy:FuzzStream \
+           $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate keyvalue/resp/internal/luascript:FuzzParsers \
+             durablekeys/keyserver:FuzzValues durablekeys/turnjson:FuzzTurn)
 # A number of inputs, such as 1000x, or a time, such as 30s. The nightly parts set it in .ci/nightly.sh.
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)
 
@@ -80,7 +80,7 @@ build: ## Build the static binary into bin/paceline
 check: bin/testsum ## Check the format, the architecture rules, the manual and fsm; run it before each commit
 	@out=$$(find . -name '*.go' -exec "$$($(GO) env GOROOT)/bin/gofmt" -s -l {} +) || exit; \
 		if [ -n "$$out" ]; then echo "not formatted (make fmt):"; echo "$$out"; exit 1; fi
-	@$(call testsum,quick) ./internal/testing/archtest ./internal/testing/manual ./internal/app ./fsm/...
+	@$(call testsum,quick) ./internal/testing/archtest ./internal/testing/manual ./cmd/app ./fsm/...
 
 test: bin/testsum ## Run the quick tier of all tests; needs only Go
 	@$(call testsum,quick) $(JOBS) $(PKGS)
@@ -141,7 +141,7 @@ build-windows: ## Build bin/paceline.exe, which has the client commands for Wind
 	GOOS=windows GOARCH=amd64 $(BUILD) -o bin/paceline.exe ./cmd/paceline
 
 build-xds: ## Build bin/paceline-xds, which adds the xDS server for gRPC clients (about 18 MB larger)
-	cd routing/xds && $(BUILD) -o ../../bin/paceline-xds ./cmd/paceline-xds
+	cd cmd/paceline-xds && $(BUILD) -o ../../bin/paceline-xds .
 
 release-data: ## Write the test data of a new release, RELEASE=97b98e1, with its own code; not as root
 	PACELINE_TIER=ci $(GO) test -count=1 -tags '$(TAGS)' -vet=off -run TestWriteFixture ./e2e -fixture '$(or $(RELEASE),$(error name the release: RELEASE=HASH))'
@@ -175,7 +175,7 @@ screenshots: build ## Capture screenshots of a busy cluster's web UI in docs/img
 test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
 	@$(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(OTHER_PKGS)
 
-test-every-value: bin/testsum ## Test stores that leave every value in their log, also small ones; PKGS=./sharding/store selects
+test-every-value: bin/testsum ## Test stores that leave every value in their log, also small ones; PKGS=./keyvalue/store selects
 	@export PACELINE_EVERY_VALUE=1; $(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(if $(filter ./...,$(PKGS)),$(STORE_PKGS),$(PKGS))
 
 test-e2e: bin/testsum ## Test real processes under real faults; ARGS="-run Kill" selects

@@ -29,23 +29,23 @@ nightly_parts() {
   $row fuzz 26 - 'the readers of untrusted input, with ten million inputs each' fuzz_slice
   $row platforms 1 - 'all packages, built for Windows and vetted for macOS' other_platforms
 
-  $row sim 1 - "the simulation's own checks, by planted bugs; gossip, outages and internal/diagnosis" other_simulations
+  $row sim 1 - "the simulation's own checks, by planted bugs; gossip, outages and monitoring/diagnosis" other_simulations
   $row sim-seeds 12 - 'cluster, fsm, scaling and sharding under random faults' part simulate_slice 168 "$SIM_SEEDS"
   $row sim-deploys 8 - 'rollouts, sets and volumes through leader losses' part simulate_slice 252 "$SIM_DEPLOYS"
-  $row sim-reshards 8 - 'reshards in sharding/store' part simulate_slice 252 "$SIM_RESHARDS"
-  $row sim-durable 2 - 'durable keys and their alarms: internal/durablekeys and sharding/store' part simulate_slice 252 "$SIM_DURABLE"
-  $row sim-turns 2 - 'turns, their receipts and messages: internal/durablekeys and sharding/store' part simulate_slice 252 "$SIM_TURNS"
-  $row sim-crons 1 - 'internal/cron through leader losses' part simulate "$SIM_CRONS"
+  $row sim-reshards 8 - 'reshards in keyvalue/store' part simulate_slice 252 "$SIM_RESHARDS"
+  $row sim-durable 2 - 'durable keys and their alarms: durablekeys and keyvalue/store' part simulate_slice 252 "$SIM_DURABLE"
+  $row sim-turns 2 - 'turns, their receipts and messages: durablekeys and keyvalue/store' part simulate_slice 252 "$SIM_TURNS"
+  $row sim-crons 1 - 'scaling/cron through leader losses' part simulate "$SIM_CRONS"
   $row sim-elections 2 - 'elections in cluster' part simulate_slice 10000 "$SIM_ELECTIONS"
-  $row sim-repairs 1 - 'repairs in scaling, and power cuts in sharding/store' part simulate "$SIM_REPAIRS"
-  $row sim-reverts 1 - 'reverted disks in cluster and sharding/store' part simulate "$SIM_REVERTS"
-  $row sim-pools 1 - 'internal/pool' part simulate "$SIM_POOLS"
+  $row sim-repairs 1 - 'repairs in scaling, and power cuts in keyvalue/store' part simulate "$SIM_REPAIRS"
+  $row sim-reverts 1 - 'reverted disks in cluster and keyvalue/store' part simulate "$SIM_REVERTS"
+  $row sim-pools 1 - 'scaling/pool' part simulate "$SIM_POOLS"
 
   $row e2e 5 e2e-all 'the whole binary under all faults, and the long guides' other_e2e
   $row restarts 1 - 'cluster, httpapi and routing through 200 restarts under load' part e2e "$RESTARTS"
   $row health 1 e2e 'working instances through five minutes of overload, or without their agent' part e2e "$HEALTH"
-  $row demos 1 e2e "internal/app/demo and the README's session" part e2e "$DEMOS"
-  $row compose 1 e2e 'docker-compose.yml under faults, and internal/cli/composecmd' part e2e "$COMPOSE_TESTS" "$TOUR"
+  $row demos 1 e2e "cmd/app/demo and the README's session" part e2e "$DEMOS"
+  $row compose 1 e2e 'docker-compose.yml under faults, and cmd/cli/composecmd' part e2e "$COMPOSE_TESTS" "$TOUR"
   $row tour 1 e2e "docs/tour.md and the README's failover, on 15 new clusters" part e2e "$TOUR"
   $row crowds 1 e2e 'the proxy with more clients than a node can hold' part e2e "$CROWDS"
   $row visitors 1 e2e "sessions through one visitor's errors, and uploads and gRPC calls through moves of shards" part e2e "$STATE_IN_PROXY"
@@ -117,7 +117,7 @@ race_all() {
 
 # Seed 8 has found a bug under the race detector.
 race_long() {
-  part make race RACE_PKGS='./cluster ./internal/cli ./internal/audit ./internal/backup' ARGS="-skip '^Test$HISTORIES'"
+  part make race RACE_PKGS='./cluster ./cmd/cli ./monitoring/audit ./backup' ARGS="-skip '^Test$HISTORIES'"
   step race-seed make race RACE_PKGS='./internal/testing/sim -args -seed 8 -load 25s' TIER=quick SEEDS=
 }
 
@@ -129,7 +129,7 @@ race_simulation() {
 # Each of the first 22 slices has one target, and further targets go to the first slices again. The slow targets
 # also have the last slices, and the slices of a target share its inputs.
 fuzz_slice() {
-  local slow=(internal/node/config:FuzzResolve httpapi:FuzzPutTemplate httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
+  local slow=(cmd/node/config:FuzzResolve httpapi:FuzzPutTemplate httpapi:FuzzPutTemplate keyvalue/resp/internal/luascript:FuzzParsers)
   local first=22 all_inputs=10000000 targets slices
   if ((SLICE > first)); then
     targets=${slow[SLICE - first - 1]}

@@ -61,7 +61,7 @@ bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and ot
 
 bench-pools: ## Replay recorded load on a node pool and compare its node-hours with foresight's; time the pool planner
 	$(BENCH) -timeout 30m -run TestPoolFigures -v ./scaling/backtest
-	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./internal/pool/poolplan
+	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./scaling/pool/poolplan
 
 bench-rollout: SEEDS = 500
 bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)

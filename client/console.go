@@ -10,9 +10,9 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/pacelinehq/paceline/client/console"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/console"
 )
 
 // CodeConsoleBroken is made by the client: a console has ended without an exit status, because of its connection

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 // The calls of this package that use JSON. The others have binary formats.

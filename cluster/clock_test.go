@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 // raftElector is Raft as failover needs it.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // losses collects what the nodes of a fleet save.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
+	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )

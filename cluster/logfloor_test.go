@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
+	"github.com/pacelinehq/paceline/cluster/safeguard"
 )
 
 // replacedTail is a fleet whose former leader is down with uncommitted entries, which the others' snapshots have replaced.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
+	"github.com/pacelinehq/paceline/cluster/safeguard"
 )
 
 // raftStream is the stream layer of Raft's transport. Its streams run over the

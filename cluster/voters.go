@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 // A voter is healthy if it is alive, its disk is neither full nor stalled, and it lacks no entry that the leader

@@ -1,7 +1,7 @@
 // Package docs holds the pages of the manual, so that the binary can carry them.
 //
 // It is outside internal/ only because go:embed cannot reach a parent directory.
-// Only internal/app imports it: otherwise each edit of a page would rebuild and retest most packages.
+// Only cmd/app imports it: otherwise each edit of a page would rebuild and retest most packages.
 package docs
 
 import "embed"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/release"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )

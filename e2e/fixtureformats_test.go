@@ -20,8 +20,8 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/audit"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/monitoring/audit"
 	"github.com/pacelinehq/paceline/routing/session"
 	loadhistory "github.com/pacelinehq/paceline/scaling/history"
 )

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // TestMigrationOfAFewKeys runs `durable send --all` by both protocols.

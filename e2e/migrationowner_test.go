@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // migrationOwner is the name under which the test binary is the program of the tests of migrations.

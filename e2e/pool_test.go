@@ -13,8 +13,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/pool/provider"
-	"github.com/pacelinehq/paceline/internal/pool/provider/local"
+	"github.com/pacelinehq/paceline/scaling/pool/provider"
+	"github.com/pacelinehq/paceline/scaling/pool/provider/local"
 )
 
 // unconfirmedDeadline is for a machine whose creation was not confirmed: it is given up only when that call cannot be running.

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/pool/provider/local"
+	"github.com/pacelinehq/paceline/scaling/pool/provider/local"
 )
 
 // packScript makes the archive and the checksums as tools/dist.sh does, of the binary $1 in the directory $2.

@@ -24,7 +24,7 @@ import (
 )
 
 // starterFolder has the Python starter in the source of a release.
-const starterFolder = "internal/app/starter/files/python"
+const starterFolder = "cmd/app/starter/files/python"
 
 // starterServer returns the starter's main.py as one file, for a handler that needs no packages.
 func starterServer(t testing.TB) string {

@@ -5,7 +5,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"reflect"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // Command is one change of the state. Apply must be a pure function of the

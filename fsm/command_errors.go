@@ -3,8 +3,8 @@ package fsm
 import (
 	"errors"
 
+	"github.com/pacelinehq/paceline/fsm/frozen"
 	"github.com/pacelinehq/paceline/fsm/types"
-	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 type (

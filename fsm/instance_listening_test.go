@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestListeningPortsAreValidAndBounded(t *testing.T) {

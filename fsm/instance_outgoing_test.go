@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // stickyGroup returns a cluster whose group "web" has the instances i1, i2 and i3 on the nodes n1, n2 and n3.

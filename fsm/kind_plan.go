@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // Plan lists the changes that an apply would make, or has made.

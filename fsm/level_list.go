@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 //go:embed levels.txt

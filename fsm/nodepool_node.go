@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // This file has what the commands about nodes and members do for a node that is a pool's machine.

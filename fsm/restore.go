@@ -11,8 +11,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/pacelinehq/paceline/fsm/frozen"
 	"github.com/pacelinehq/paceline/fsm/internal/table"
-	"github.com/pacelinehq/paceline/internal/text/frozen"
 )
 
 const (

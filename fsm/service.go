@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // Service configures how every node's proxy routes traffic to a group's instances: on which listeners, for which

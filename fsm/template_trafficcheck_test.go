@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 var roleCheck = &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/primary"}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // TableVolumeSets is the name of [State.VolumeSets] in a [Change].

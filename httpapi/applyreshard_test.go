@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	kvstore "github.com/pacelinehq/paceline/sharding/store"
+	kvstore "github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // describedAs is the body of a plan or an apply with one keyspace.

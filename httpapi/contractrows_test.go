@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
-	kv "github.com/pacelinehq/paceline/sharding/store"
+	kv "github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 const secondLabels = `"labels":{"team":"shop"}`

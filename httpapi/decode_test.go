@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // Whatever bytes are sent, the answer is either the row as strict JSON rules

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys/durablekeystest"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/durablekeys/durablekeystest"
 )
 
 func TestChangesOfDurableKeys(t *testing.T) {

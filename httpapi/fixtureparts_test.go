@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/monitoring/audit"
 )
 
 // withAllParts gives a server every part of a node. The history and the audit trail are the real ones.

@@ -18,10 +18,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys/durablekeystest"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/durablekeys/durablekeystest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")

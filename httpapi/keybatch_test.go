@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
-	shardstore "github.com/pacelinehq/paceline/sharding/store"
+	shardstore "github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // batchedKeys has the key "a" already, and fails the key "b".

@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	shardstore "github.com/pacelinehq/paceline/sharding/store"
+	shardstore "github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // lastingKeys has one key, with the latest expiry time that a Redis client can set.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	shardstore "github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding"
-	shardstore "github.com/pacelinehq/paceline/sharding/store"
 )
 
 // reshardedKeys has the keys a, b and c. Its boundary moves from b to c once a shard has been read.

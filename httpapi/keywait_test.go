@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/sharding/store/storetest"
+	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
 const lockPath = "/v1/keyspaces/locks/keys/report"

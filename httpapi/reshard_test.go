@@ -11,9 +11,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	kvstore "github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding"
-	kvstore "github.com/pacelinehq/paceline/sharding/store"
 )
 
 func TestReshardBelowItsLevel(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/httpapi/signin"
 )
 
 // pipedAnswer blocks a handler until the test reads.

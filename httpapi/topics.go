@@ -33,7 +33,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/templateapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/trafficapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/volumeapi"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // topics holds the handlers of the topics that have dependencies.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestGroupStatusListsAControlWithoutCountingIt(t *testing.T) {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // How the owners of a version behave with alarms. They serve their clients.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/policy"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // Collector gets the newest samples from all nodes.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // Each case runs a group at its maximum size on n1 alone, and drains that node.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // everyNodeCluster has a group logs on the nodes n1 and n2, which have the label role=worker, and not on n3.

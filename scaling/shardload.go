@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/scaling/policy"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // keyTraffic is a proxy that gets 16 requests/s for all shards alike, and from some time on many for shard 7.

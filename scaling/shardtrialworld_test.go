@@ -10,9 +10,9 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // How the owners of a version behave. The broken ones never release a shard.

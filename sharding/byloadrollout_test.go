@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // deploy begins a rollout with default settings in a group of some size. check is the new version's traffic check, or nil.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership"
 )
 
 // This file moves the shards of cold instances, which fail their traffic check while another passes. Package ownership

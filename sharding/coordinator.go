@@ -9,8 +9,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/ownership"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
+	"github.com/pacelinehq/paceline/sharding/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 const (

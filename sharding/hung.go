@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership"
-	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
+	"github.com/pacelinehq/paceline/sharding/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardrelease"
 )
 
 // An owner that hangs cannot release its shards, so waiting for it only prolongs the outage. But an owner that saves or

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // send has a proxy's counter count 24 requests a second from now on. 40% are for the shard that hot returns for the time

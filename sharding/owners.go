@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership"
 )
 
 // owner is an instance that placement counts: it has shards that it may keep, or may get some.

@@ -3,7 +3,7 @@ package sharding_test
 import (
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // placementRules are the rules of placement by load and of the ties between keyspaces.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership"
 )
 
 // Plan returns which shards of a keyspace are to have another owner, and when to plan again if nothing happens until

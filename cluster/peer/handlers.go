@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 // ErrNotLeader is the answer of a node that does not lead (any more) what the

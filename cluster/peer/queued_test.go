@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 func TestQueuedCallsHoldUpNoOthers(t *testing.T) {

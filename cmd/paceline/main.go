@@ -5,7 +5,7 @@ package main
 import (
 	"os"
 
-	"github.com/pacelinehq/paceline/internal/app"
+	"github.com/pacelinehq/paceline/cmd/app"
 )
 
 // version is set by the build.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // Duration is a [time.Duration] that is a Go duration string ("30s") in JSON.

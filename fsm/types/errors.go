@@ -5,7 +5,7 @@ package types
 import (
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/text/frozen"
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // Kind classifies an [Error]. One place in httpapi maps kinds to HTTP status

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/job"
+	"github.com/pacelinehq/paceline/keyvalue/job"
 )
 
 // Jobs knows the totals of keyspace "orders". Jobs over "endless" tell their progress until their client goes.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding"
-	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // EstimateReshard counts 1,000 keys and 1 MiB in each shard that changes. The keyspace "huge" does not fit in memory.

@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/routing/discovery"
 )
 

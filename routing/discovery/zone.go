@@ -12,7 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 )
 
 // zone turns names into what the state has of them:

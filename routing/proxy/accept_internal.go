@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"syscall"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // SendOwnBody sends an alarm whose body has a given size.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/routing/internal/measure"
 	"github.com/pacelinehq/paceline/routing/internal/timed"
+	"github.com/pacelinehq/paceline/routing/loss"
 )
 
 // Waits shortens the times that no service chooses; 0 leaves one as it is. It

@@ -10,11 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
-	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
+	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/ejection"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 

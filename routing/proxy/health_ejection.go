@@ -3,7 +3,7 @@ package proxy
 import (
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/routing/internal/ejection"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
+	"github.com/pacelinehq/paceline/routing/loss"
 )
 
 // lossWatch resets the connections to instances that are gone, by the rule of package loss. The janitor runs it, so

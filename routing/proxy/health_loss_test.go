@@ -17,8 +17,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
+	"github.com/pacelinehq/paceline/routing/loss"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 

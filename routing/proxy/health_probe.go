@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
+	"github.com/pacelinehq/paceline/routing/loss"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 )
 
 // A machine that loses its power or network refuses nothing: requests on open

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/h2c"
 	"github.com/pacelinehq/paceline/routing/internal/header"

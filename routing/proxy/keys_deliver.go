@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // Turns and plain alarms share one loop of attempts. It returns a status, or an error whose kind classifies the last attempt.

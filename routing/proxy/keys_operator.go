@@ -10,8 +10,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/h2c"
 	"github.com/pacelinehq/paceline/routing/internal/header"

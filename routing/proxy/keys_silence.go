@@ -3,8 +3,8 @@ package proxy
 import (
 	"net/http"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
-	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/durablekeys/silence"
+	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 

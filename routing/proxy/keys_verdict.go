@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 

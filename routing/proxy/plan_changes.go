@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 )
 
 // A plan differs from the last one in a few groups, as a rule. This file finds them, so that the planner need not

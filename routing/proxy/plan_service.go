@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/routing/internal/measure"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 	"github.com/pacelinehq/paceline/routing/internal/routekey"
 	"github.com/pacelinehq/paceline/routing/internal/throttle"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // service is the part of a service's state that survives a new plan.

@@ -15,11 +15,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
@@ -28,6 +26,8 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/password"
 	"github.com/pacelinehq/paceline/routing/internal/spool"
 	"github.com/pacelinehq/paceline/routing/internal/timed"
+	"github.com/pacelinehq/paceline/routing/loss"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 )
 
 // Config is what a [Proxy] is made of. It needs a Cluster and at least one address.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/routing/internal/measure"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 const (

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/routekey"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // shardMap is the keyspace by which a target routes, as one plan has it. It is immutable.

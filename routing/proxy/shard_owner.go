@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 	"github.com/pacelinehq/paceline/routing/internal/retry"

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // ShardRequests returns, by keyspace, the requests for each shard that this proxy has received in the last so much time.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // newTrial has one shard, which the old instance o has handed to the new instance n.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 )
 
 // The state of a retiring proxy is frozen, but a slow upload or a retry picks its instance late, when the port of one

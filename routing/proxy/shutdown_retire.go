@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 )
 
 // In an upgrade in place, two proxies share the listening sockets for a moment. The older one then retires: it keeps

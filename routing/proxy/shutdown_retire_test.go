@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
+	"github.com/pacelinehq/paceline/routing/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // cluster is a cluster of one with the steps of these tests.

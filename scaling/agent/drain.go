@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/stopgrace"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/stopgrace"
 )
 
 // drainEnd is how a drain, or a step of it, has ended.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/innerprobe"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/innerprobe"
 )
 
 // innerProbeStart is added to the timeout of a check that has to start a program in the container first.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/instance/redact"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/redact"
 )
 
 // The size of an [Output]: enough for a chained stack trace.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
-	"github.com/pacelinehq/paceline/internal/instance/redact"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/redact"
 )
 
 // Secrets opens the values of secrets.

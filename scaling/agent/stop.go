@@ -7,8 +7,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardrelease"
 )
 
 // stop ends the instance, however long it takes; it returns false when ctx

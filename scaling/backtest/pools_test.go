@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/pool/poolplan/plantest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/backtest"
+	"github.com/pacelinehq/paceline/scaling/pool/poolplan/plantest"
 )
 
 const (

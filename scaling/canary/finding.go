@@ -2,7 +2,7 @@ package canary
 
 import (
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // Harm is what concurrent traffic shows of a new version beside the old one, by the thresholds of a plain deploy.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // WarmUp is how long after it became healthy an instance is cold: its latency does not count against its version.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/cron/calendar"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
+	"github.com/pacelinehq/paceline/scaling/cron/calendar"
 )
 
 // schedule evaluates a schedule policy. A period with a floor is active one start-up

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 )
 
 // cutoffStep is by how many milliseconds the cutoff of a digest moves. It is more than the nodes' cluster times differ.

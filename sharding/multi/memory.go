@@ -3,7 +3,7 @@ package multi
 import (
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

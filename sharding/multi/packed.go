@@ -1,7 +1,7 @@
 package multi
 
 import (
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

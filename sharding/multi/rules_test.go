@@ -3,7 +3,7 @@ package multi_test
 import (
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // rules are those of DESIGN.md that a test has found missing.

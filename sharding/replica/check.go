@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/aside"
+	"github.com/pacelinehq/paceline/sharding/aside"
 )
 
 // A disk may lose writes that it has reported as synced, and its log then looks like a shorter, valid one. So a

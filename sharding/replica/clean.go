@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // cleaner writes a shard to the journal anew.

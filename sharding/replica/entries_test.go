@@ -1,7 +1,7 @@
 package replica_test
 
 import (
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // A script is a log as text, with semicolons between its notes. An entry is a key and a number, as in a:6.1, and -a:6.2 deletes.

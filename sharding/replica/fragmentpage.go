@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 var errFragmentChanged = errors.New("the replica has changed since the salvage was planned")

@@ -3,8 +3,8 @@ package replica
 import (
 	"cmp"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/keytree"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // Frozen is what was committed of a shard at one moment. It never changes, so it is read without the shard's lock.

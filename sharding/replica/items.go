@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/keytree"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // A table has items, whose values may be in the journal alone (ADR 137). An [Entry] always has its value, and only entries

@@ -3,7 +3,7 @@ package replica
 import (
 	"github.com/tidwall/btree"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 )
 
 // A kept value has an expiry that is never reached, and that only orders it. The replica's user moves a mark through that

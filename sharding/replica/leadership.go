@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // leadership is what the leader of a shard keeps, and loses with the epoch.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 )
 
 // Size is what a replica takes in memory.

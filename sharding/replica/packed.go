@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/keytree"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // In a tree, a spot has its record and its length in Extra[1], and its offset and checksum in the place of the value.

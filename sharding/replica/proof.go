@@ -3,7 +3,7 @@ package replica
 import (
 	"math"
 
-	"github.com/pacelinehq/paceline/internal/shared/aside"
+	"github.com/pacelinehq/paceline/sharding/aside"
 )
 
 // cause says why a table is set aside, and so what it proves. See ADR 131.

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // This file is the copy of a reshard, between a source's leader and whoever fills its targets; see ADR 58. The source

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

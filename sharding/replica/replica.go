@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/keytree"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // Journal notes changes, so that they survive a crash. It returns the place of the note;

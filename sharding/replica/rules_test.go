@@ -3,7 +3,7 @@ package replica_test
 import (
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // rules are those of the replication. Each test builds the packages without one, and a story, a test

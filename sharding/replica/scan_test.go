@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/plainshard"
-	"github.com/pacelinehq/paceline/sharding/internal/logged"
+	"github.com/pacelinehq/paceline/sharding/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 )
 
 // In returns the first shard of a keyspace's present division that has keys of this one, and how many there are. That

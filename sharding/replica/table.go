@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/keytree"
 )
 
 // reusedRecent is the largest capacity that a table keeps for its next writes once it has no recent entries.

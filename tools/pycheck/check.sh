@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 readonly CONFIG=tools/pycheck/setup.cfg
 readonly TESTS='^e2e/|(^|/)testdata/|(^|/)test_[^/]*\.py$|_test\.py$'
 # mypy refuses two modules with one name, and these files replace those of another starter.
-readonly REPLACEMENTS='^internal/app/starter/files/chat/'
+readonly REPLACEMENTS='^cmd/app/starter/files/chat/'
 readonly FLAKE8=/usr/bin/flake8
 readonly MYPY=/usr/bin/mypy
 

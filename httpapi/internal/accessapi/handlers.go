@@ -4,7 +4,7 @@ package accessapi
 import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/httpapi/signin"
 )
 
 // Deps lists everything that the handlers need besides the request.

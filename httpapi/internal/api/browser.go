@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/httpapi/signin"
 )
 
 // A browser sends the requests of any page from where its user sits, so that an

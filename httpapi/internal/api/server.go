@@ -17,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/httpapi/signin"
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )

@@ -3,8 +3,8 @@ package backupapi
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pacelinehq/paceline/backup/backupschedule"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
 )
 
 // backupScheduleCollector exports the state of each backup schedule. Every node reports the same.

@@ -4,12 +4,12 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pacelinehq/paceline/backup/backupschedule"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/cronapi"
-	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
-	"github.com/pacelinehq/paceline/internal/cron/calendar"
+	"github.com/pacelinehq/paceline/scaling/cron/calendar"
 )
 
 const nounBackupSchedule = "backup schedule"

@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 var nodeTarget = &api.Target{Table: fsm.TableNodes, Key: api.InPath("node")}

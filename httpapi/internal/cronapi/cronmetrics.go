@@ -5,7 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/cron"
+	"github.com/pacelinehq/paceline/scaling/cron"
 )
 
 // cronCollector exports the state of each cron. Every node reports the same.

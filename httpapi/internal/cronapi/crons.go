@@ -9,8 +9,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/rolloutapi"
-	"github.com/pacelinehq/paceline/internal/cron"
-	"github.com/pacelinehq/paceline/internal/cron/calendar"
+	"github.com/pacelinehq/paceline/scaling/cron"
+	"github.com/pacelinehq/paceline/scaling/cron/calendar"
 )
 
 // Kind returns the API of crons.

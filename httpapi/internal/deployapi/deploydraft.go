@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
-	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // SetByDeploy are the fields of a group that the body of a deploy must not have.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // GroupNotes says how many sessions a planned change of a group ends, and whether it changes the protocol.

@@ -3,7 +3,7 @@ package deployapi
 import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
 // NoteUnlaunchable marks the groups of a plan that no node may launch, whether the plan changes them or not.

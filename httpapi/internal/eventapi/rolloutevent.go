@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // watchEvent reports that the watch of a rollout has another state. Its start is part of the rollout's success.

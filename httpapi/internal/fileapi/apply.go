@@ -16,9 +16,9 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/httpapi/internal/templateapi"
-	"github.com/pacelinehq/paceline/internal/deploy"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // Routes returns the routes of plan, apply and export.

@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/instanceapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/httpapi/internal/volumeapi"
-	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
-	"github.com/pacelinehq/paceline/internal/ownership"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis/shortfall"
+	"github.com/pacelinehq/paceline/sharding/ownership"
 )
 
 // groupStatus gives a group with its instances, its last change of size, and what is wrong.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/pacelinehq/paceline/client/console"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/console"
-	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/httpapi/signin"
 )
 
 // closeConsole stands in the audit trail for the end of a console.

@@ -12,8 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
-	"github.com/pacelinehq/paceline/internal/shared/placement"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/placement"
 )
 
 // launchAttempts bounds the rounds of simultaneous launches. In each, at most one of a group or on a node succeeds.

@@ -5,10 +5,10 @@ import (
 	"net/http"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 const defaultBusiest = 10

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/httpapi/internal/keyspaceapi"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // A key without a head is damaged, so the error shows when the assembler has put it together.

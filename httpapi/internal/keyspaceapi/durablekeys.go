@@ -12,10 +12,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // DurableHandlers serves the routes of durable keys. Their data is a keyspace, so it builds on the handlers of keys.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // maxPausedPage bounds a page of paused keys, each of which is read on its own.

@@ -1,8 +1,8 @@
 package keyspaceapi
 
 import (
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // NewAssembler returns the function to which an export passes the pages of a shard.

@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/sharding/job"
+	"github.com/pacelinehq/paceline/keyvalue/job"
 )
 
 // Jobs computes over the values of keyspaces.

@@ -12,8 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding"
-	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // KeyExportRoutes returns the routes that import and export keys.

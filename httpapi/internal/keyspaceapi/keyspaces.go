@@ -14,10 +14,10 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/ownership"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // Kind returns the API of keyspaces and their shards.

@@ -12,8 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/ownership/shardload"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardload"
 )
 
 // usualTop is how many shards a list of the greatest has.

@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/sharding/job"
+	"github.com/pacelinehq/paceline/keyvalue/job"
 )
 
 // A rule declares in a schema what the validation of its field enforces. TestDeclaredRulesAreEnforced

@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // RolloutRoutes returns the routes that list and steer rollouts.

@@ -11,8 +11,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/text/format"
-	"github.com/pacelinehq/paceline/internal/whatif"
 	"github.com/pacelinehq/paceline/scaling/history"
+	"github.com/pacelinehq/paceline/scaling/whatif"
 )
 
 // BacktestRoutes returns the routes of backtests, advice and costs.

@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
-	"github.com/pacelinehq/paceline/internal/cron/calendar"
+	"github.com/pacelinehq/paceline/scaling/cron/calendar"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/cert/pemcert"
+	"github.com/pacelinehq/paceline/routing/cert/pemcert"
 )
 
 // Apply cannot open secrets, so these checks give users their error at once. Two writes that race can pass them;

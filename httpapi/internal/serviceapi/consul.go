@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 )
 
 // consulDatacenter is the one datacenter that there is.

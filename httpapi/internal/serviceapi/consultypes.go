@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 )
 
 // The shapes of Consul's answers, with the fields that its own client and the

@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/groupapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/instanceapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 

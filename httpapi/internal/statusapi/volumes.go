@@ -1,8 +1,8 @@
 package statusapi
 
 import (
+	"github.com/pacelinehq/paceline/backup/protection"
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/backup/protection"
 )
 
 // addVolumes lists the mounted volumes that have data.

@@ -9,8 +9,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
-	"github.com/pacelinehq/paceline/internal/deploy"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // inheritTemplate returns the fields that an older client's template may keep: those of the version that

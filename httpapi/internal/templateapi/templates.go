@@ -12,8 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
-	"github.com/pacelinehq/paceline/internal/deploy"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/deploy"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
 // Kind returns the API of templates.

@@ -3,9 +3,9 @@ package volumeapi
 import (
 	"time"
 
+	"github.com/pacelinehq/paceline/backup/protection"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/backup/protection"
 )
 
 // withProtection adds to views of volumes how they are protected. Streams and lists of groups do without, because it

@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
 // moveHeadroom is the disk space that a move must leave free on its target. The target insists on as much when it copies.

@@ -1,7 +1,7 @@
 // Package fleetfile reads the documents of a fleet file as resources.
 //
 // The CLI reads files with it, and the API the text of a plan or an apply, so that a document means the same to both.
-// TestTextAndFileAgree in internal/cli compares them.
+// TestTextAndFileAgree in cmd/cli compares them.
 package fleetfile
 
 import (

@@ -23,7 +23,7 @@ var topicImports = map[string][]string{
 
 // checkCLITopics reports imports between the CLI's packages that the tables above do not allow, and flags that a topic offers to others.
 func checkCLITopics(c *checker, p *Package) {
-	name, isInCLI := strings.CutPrefix(p.Dir, "internal/cli/")
+	name, isInCLI := strings.CutPrefix(p.Dir, "cmd/cli/")
 	if !isInCLI {
 		return
 	}
@@ -32,7 +32,7 @@ func checkCLITopics(c *checker, p *Package) {
 		importsOf(f, func(spec *ast.ImportSpec, path string) {
 			imported, isInCLI := strings.CutPrefix(path, Module+"/internal/cli/")
 			if isInCLI && !cliMayImport(name, imported) {
-				c.report(f, spec.Pos(), "%s must not import %s; move the shared code into the core (see internal/cli/DESIGN.md)", name, imported)
+				c.report(f, spec.Pos(), "%s must not import %s; move the shared code into the core (see cmd/cli/DESIGN.md)", name, imported)
 			}
 		})
 		if isCLITopic(name) {
@@ -64,7 +64,7 @@ func checkNoSharedFlags(c *checker, f *File) {
 		}
 
 		if slices.ContainsFunc(fn.Type.Params.List, holdsFlags) {
-			c.report(f, fn.Pos(), "%s shares flags with other topics; move it into the core (see internal/cli/DESIGN.md)", fn.Name.Name)
+			c.report(f, fn.Pos(), "%s shares flags with other topics; move it into the core (see cmd/cli/DESIGN.md)", fn.Name.Name)
 		}
 	}
 }

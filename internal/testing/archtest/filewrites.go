@@ -11,13 +11,13 @@ const durablePackage = Module + "/internal/sys/durable"
 var ownWriters = []string{
 	"internal/sys/durable", "internal/sys/userfile",
 	// Logs and databases.
-	"cluster/wal", "internal/audit", "internal/instance/instancelog", "internal/node/accesslog", "scaling/history",
+	"cluster/wal", "monitoring/audit", "scaling/instance/instancelog", "routing/accesslog", "scaling/history",
 	// Tools, examples, and the scratch files of demos.
-	"bench", "e2e", "examples", "tools", testTools, fsmTest, "internal/app/demo", "internal/pool/provider/local",
+	"bench", "e2e", "examples", "tools", testTools, fsmTest, "cmd/app/demo", "scaling/pool/provider/local",
 }
 
 // namedPathWriters are the layers whose paths come from users.
-var namedPathWriters = []string{"internal/app", "internal/cli"}
+var namedPathWriters = []string{"cmd/app", "cmd/cli"}
 
 // The names that write a file: those of package os, and those that an os.Root has too.
 var (

@@ -12,7 +12,7 @@ import (
 const fsmDir = "fsm"
 
 // frozenDir is the one package outside fsmDir that the replicated state imports. Other layers need it too.
-const frozenDir = "internal/text/frozen"
+const frozenDir = "fsm/frozen"
 
 // impureImports are what the replicated state must not reach: the machine it
 // runs on, chance, locks, and the layers above it. A package below one of

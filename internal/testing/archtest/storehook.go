@@ -8,7 +8,7 @@ import (
 
 // checkStoreHook keeps durable keys out of the store's core. Only the files behind its hook, and the eraser, may import them.
 func checkStoreHook(c *checker, p *Package) {
-	if p.Dir != "sharding/store" {
+	if p.Dir != "keyvalue/store" {
 		return
 	}
 
@@ -18,7 +18,7 @@ func checkStoreHook(c *checker, p *Package) {
 		}
 
 		importsOf(f, func(spec *ast.ImportSpec, imported string) {
-			if dir, isOurs := ours(imported); isOurs && within(dir, "internal/durablekeys") {
+			if dir, isOurs := ours(imported); isOurs && within(dir, "durablekeys") {
 				c.report(f, spec.Pos(), "the store's core must reach %s through its hook", dir)
 			}
 		})

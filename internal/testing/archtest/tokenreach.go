@@ -26,4 +26,4 @@ func checkTokenReach(c *checker, p *Package) {
 }
 
 // otherCovers are the directories that use the name for something else, and see no tokens.
-var otherCovers = []string{"internal/audit"}
+var otherCovers = []string{"monitoring/audit"}

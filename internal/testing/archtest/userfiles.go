@@ -6,10 +6,10 @@ import (
 )
 
 // userFileReaders are the layers that read what users bring.
-var userFileReaders = []string{"internal/app", "internal/cli", "internal/node/config", "internal/node/credentials", "httpapi"}
+var userFileReaders = []string{"cmd/app", "cmd/cli", "cmd/node/config", "cmd/node/credentials", "httpapi"}
 
 // readsOwnFiles are the packages below them that only read what they have written.
-var readsOwnFiles = []string{"internal/app/demo", "internal/app/sample"}
+var readsOwnFiles = []string{"cmd/app/demo", "cmd/app/sample"}
 
 // directReads are the functions that open a file past internal/input/textfile, by package.
 var directReads = map[string][]string{"os": {"Open", "ReadFile"}, "crypto/tls": {"LoadX509KeyPair"}}

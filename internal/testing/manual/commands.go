@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/cli/command"
-	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 )
 
 // commands renders the global flags, an index, and a section for each command that is not hidden.

@@ -3,7 +3,7 @@ package manual
 import (
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/compose"
+	"github.com/pacelinehq/paceline/cmd/compose"
 )
 
 // composeKeys renders the table by which Compose files are translated.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/app"
+	"github.com/pacelinehq/paceline/cmd/app"
 	"github.com/pacelinehq/paceline/internal/testing/manual"
 )
 

@@ -2,7 +2,7 @@
 // in memory.
 package plainshard
 
-import "github.com/pacelinehq/paceline/internal/durablekeys/entries"
+import "github.com/pacelinehq/paceline/durablekeys/entries"
 
 // Compare implements that method.
 func Compare(s entries.Shard, name string, value []byte) (size int, exists, isEqual bool) {

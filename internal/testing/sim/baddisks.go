@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // The faults of reads. They are not among the [FaultKinds], because they need [Options.BadDisks].

@@ -11,9 +11,9 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/pool/provider"
+	"github.com/pacelinehq/paceline/scaling/pool/provider"
 )
 
 // cloud has the machines that really exist at a provider. It checks each one that is created or deleted.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/pool/provider"
+	"github.com/pacelinehq/paceline/scaling/pool/provider"
 )
 
 var (

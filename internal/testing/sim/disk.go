@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/node/conditions"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
 )
 
 // slowAftermath is how long a disk still counts as slow after it has recovered.

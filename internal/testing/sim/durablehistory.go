@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // valueNames are the values of a durable key. A write gives both its own number, or deletes both.

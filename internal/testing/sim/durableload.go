@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // durableLoad is the load of the storage protocol. The stores, the shard map's planner and the schedulers are the

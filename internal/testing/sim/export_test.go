@@ -3,7 +3,7 @@ package sim
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 var NewJournal = newJournal

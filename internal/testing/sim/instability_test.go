@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // The evidence for node_flapping and udp_blocked names the faulty node, and no other. The times are virtual.

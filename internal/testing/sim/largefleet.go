@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // Role is what a machine of three is when a [Repair] begins.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/internal/audit"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/monitoring/audit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )

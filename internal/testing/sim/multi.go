@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // The load on a keyspace to which all replicas take writes.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding/multi"
-	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 const (

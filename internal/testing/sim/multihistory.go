@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // MultiWrite is a put or a deletion that a client has sent to a multi-writer keyspace.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/sim"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 func TestLastWriteWon(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/repair"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // The operator repairs keys of its own, which it calls tickets. A deletion would destroy the record that the other keys

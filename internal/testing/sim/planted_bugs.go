@@ -10,9 +10,9 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // Bug is a bug that is planted around the product, to prove that the checks find

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 )
 
 // buggyCrons lets the leader start a scheduled time twice, or pass over it.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 )
 
 // The bugs of late responses.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 )
 
 // The bugs of listeners.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/pool/provider"
+	"github.com/pacelinehq/paceline/scaling/pool/provider"
 )
 
 // The bugs that can be planted in a run of [RunPools].

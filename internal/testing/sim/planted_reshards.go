@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding/replica"
-	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // The bugs that [RunReshards] can plant.

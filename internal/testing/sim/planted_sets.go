@@ -3,8 +3,8 @@ package sim
 import (
 	"context"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 )
 
 // carelessLeader does to a second member of the set what it has done to one.

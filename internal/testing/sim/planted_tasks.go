@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 )
 
 // The bugs of tasks.

@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 )
 
 // plantInVolume drops the last byte of a volume that has just moved. The caller holds the ledger's mutex.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 // The pool and its load. An instance takes one core, which is all that a machine installed by hand has.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // Damage is what a power cut does to the store of one machine, whose disk has lied about its syncs.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // records is the log with a machine's part of the data, on its [Disk].

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidwall/redcon"
 
-	"github.com/pacelinehq/paceline/sharding/resp"
+	"github.com/pacelinehq/paceline/keyvalue/resp"
 )
 
 // redisSession is a connection to a Redis server on top of a node's store. The nodes of a run have no ports for clients.

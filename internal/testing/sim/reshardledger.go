@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/sharding/replica"
-	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // The calls between stores that belong to a reshard, and the steps that the first one names.

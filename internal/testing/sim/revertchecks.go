@@ -11,8 +11,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/lostlog"
-	"github.com/pacelinehq/paceline/internal/node/setaside"
+	"github.com/pacelinehq/paceline/keyvalue/lostlog"
+	"github.com/pacelinehq/paceline/keyvalue/setaside"
 )
 
 // The checks of a [Revert].

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/cluster/safeguard"
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // Revert is a run of three voters. One is away for a time, then all lose power, and the disk of another one is reverted.

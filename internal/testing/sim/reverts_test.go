@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/pacelinehq/paceline/internal/shared/safeguard"
+	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/internal/testing/sim"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )

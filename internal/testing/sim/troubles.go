@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 // TroubleKind is a kind of client error or lost redundancy that status has to name.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 func TestWhichWarningNamesMissingInstances(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 // The load of messages between groups. Each till of the lots numbers its sales, and sends them to one book of the ledger.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // The checks of listeners.

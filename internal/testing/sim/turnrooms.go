@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 const (

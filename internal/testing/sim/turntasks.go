@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // The checks of tasks.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 )
 
 // userStop is an instance as it was before a user stopped it, and the log time of the stop.

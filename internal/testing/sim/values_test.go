@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/sim"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
@@ -63,7 +63,7 @@ func TestValuesOnDisk(t *testing.T) {
 // valueRules keep a store from losing the values in its log. No wrapper can plant their absence.
 var valueRules = []fsmtest.Rule{
 	{Name: "an unread value is not written as an empty one", File: "../../../sharding/replica/items.go", With: "if !reads.IsComplete() {", Without: "if false {"},
-	{Name: "a trim keeps the oldest record that a shard needs", File: "../../../sharding/store/clean.go", With: "keep = min(keep, n)", Without: "keep = min(keep, n+1)"},
+	{Name: "a trim keeps the oldest record that a shard needs", File: "../../../keyvalue/store/clean.go", With: "keep = min(keep, n)", Without: "keep = min(keep, n+1)"},
 	{Name: "a rewrite skips no piece", File: "../../../sharding/replica/clean.go", With: "r.change(piece)", Without: "if !more { r.change(piece) }"},
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

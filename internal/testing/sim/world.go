@@ -14,8 +14,8 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/cmd/node"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 

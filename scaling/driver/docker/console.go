@@ -18,8 +18,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/instance/watchdog"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/watchdog"
 )
 
 // detachKeys is a sequence that nobody types. The engine cannot do without one, and its default would swallow Ctrl-P.

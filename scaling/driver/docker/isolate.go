@@ -8,8 +8,8 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/pacelinehq/paceline/internal/instance/innerprobe"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/innerprobe"
 )
 
 // ownBinary is this process's file, also after an upgrade has replaced it.

@@ -6,7 +6,7 @@ import (
 	"github.com/distribution/reference"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
 // keptPrefix begins the tag that keeps a pinned image; the hex digits of its pin follow.

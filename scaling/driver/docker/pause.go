@@ -11,8 +11,8 @@ import (
 	containertypes "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/resumer"
 )
 
 // pause holds the containers that may write to some volumes.

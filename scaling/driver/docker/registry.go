@@ -13,7 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
-	"github.com/pacelinehq/paceline/internal/instance/redact"
+	"github.com/pacelinehq/paceline/scaling/instance/redact"
 )
 
 // credentials are a login for the registry of one image. The zero value is anonymous.

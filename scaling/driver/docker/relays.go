@@ -19,8 +19,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
-	"github.com/pacelinehq/paceline/internal/instance/relay"
 	"github.com/pacelinehq/paceline/internal/sys/durable"
+	"github.com/pacelinehq/paceline/scaling/instance/relay"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"context"
 	"os"
 
-	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/instancelog"
 )
 
 // Driver runs processes. See [New].

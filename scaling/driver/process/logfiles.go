@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/instancelog"
 )
 
 func (d *registry) logOf(i *instance) instancelog.Log {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pacelinehq/paceline/internal/instance/instancelog"
+	"github.com/pacelinehq/paceline/scaling/instance/instancelog"
 )
 
 // An instance writes to a FIFO that the node's log writer reads. It appends to a plain

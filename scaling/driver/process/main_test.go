@@ -19,11 +19,11 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/pacelinehq/paceline/internal/instance/instancelog"
-	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
+	"github.com/pacelinehq/paceline/scaling/instance/instancelog"
+	"github.com/pacelinehq/paceline/scaling/instance/resumer"
 )
 
 // helperArg makes this test binary an instance instead of a test.

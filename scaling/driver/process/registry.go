@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pacelinehq/paceline/internal/instance/watchdog"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/instance/watchdog"
 )
 
 // session is the command of a console: the first process of a session, and all that it starts.

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/internal/backoff"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 	"github.com/pacelinehq/paceline/scaling/internal/volumes"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // linkPatience is how long a runFirst waits for linked groups. Then it runs anyway: it may not need them, or they may

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/stopgrace"
-	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/instance/stopgrace"
 	"github.com/pacelinehq/paceline/scaling/internal/backoff"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 	"github.com/pacelinehq/paceline/scaling/internal/volumes"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardrelease"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // stopMargin is how much longer than its template allows an instance may take to end.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/repair"
+	"github.com/pacelinehq/paceline/scaling/instance/repair"
 	"github.com/pacelinehq/paceline/scaling/internal/capacity"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 )

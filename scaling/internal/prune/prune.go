@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/repair"
-	"github.com/pacelinehq/paceline/internal/instance/serving"
+	"github.com/pacelinehq/paceline/scaling/instance/repair"
+	"github.com/pacelinehq/paceline/scaling/instance/serving"
 	"github.com/pacelinehq/paceline/scaling/internal/backoff"
 	"github.com/pacelinehq/paceline/scaling/internal/claims"
 	"github.com/pacelinehq/paceline/scaling/internal/group"

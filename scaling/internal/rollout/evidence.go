@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // evidence is what one kind of request shows of a version on its shards. The clients' requests and the alarms of durable

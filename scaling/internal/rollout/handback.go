@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/ownership"
-	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
-	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/sharding/ownership"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardrelease"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 // A key has one owner, so two versions never serve it at the same time. If the new version fails most of its keys, it

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/serving"
+	"github.com/pacelinehq/paceline/scaling/instance/serving"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"

@@ -1,4 +1,4 @@
-// Why an instance failed, in the program's own words. It picks the instance as the CLI does (internal/cli/logs/failedoutput.go).
+// Why an instance failed, in the program's own words. It picks the instance as the CLI does (cmd/cli/logs/failedoutput.go).
 import { h } from '../dom.js'
 import { plain } from '../fleet/logview.js'
 import { instancesOf } from '../judge.js'

@@ -1,5 +1,5 @@
 package e2e_test
 
 import (
-	_ "github.com/pacelinehq/paceline/internal/node"
+	_ "github.com/pacelinehq/paceline/cmd/node"
 )

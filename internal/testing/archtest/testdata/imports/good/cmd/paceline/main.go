@@ -1,5 +1,5 @@
 package main
 
 import (
-	_ "github.com/pacelinehq/paceline/internal/app"
+	_ "github.com/pacelinehq/paceline/cmd/app"
 )

@@ -1,0 +1,266 @@
+//go:build linux
+
+package starter_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/cmd/app/starter"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
+)
+
+const (
+	examples = "../../../examples"
+	deadline = 2 * time.Minute
+)
+
+// noLookups makes Python exit when it asks for the name of an address. The other languages' servers never ask.
+const noLookups = `import os, sys
+def refuse(event, args):
+    if event in ("socket.gethostbyaddr", "socket.gethostbyname", "socket.getnameinfo"):
+        os.write(2, f"the program has asked the resolver: {event}\n".encode())
+        os._exit(1)
+sys.addaudithook(refuse)
+`
+
+// TestProgramsWithTurns runs each starter and each example with turns, and acts as its proxy.
+func TestProgramsWithTurns(t *testing.T) {
+	tier.Require(t, tier.CI)
+	programs := map[string]func(*testing.T) string{
+		"bank in Python": example("bank/bank.py", "python3"),
+		"bank in Django": example("bank/django/start", "/usr/bin/django-admin", "/usr/bin/gunicorn"),
+		"bank in PHP":    example("bank/php/start", "/usr/bin/php"),
+		"bank in Go":     buildBank,
+		"carts":          example("carts/carts.py", "python3"),
+	}
+	for _, l := range starter.Languages {
+		programs["starter in "+l.Name] = func(t *testing.T) string { return writeStarter(t, l) }
+	}
+
+	for name, prepare := range programs {
+		t.Run(name, func(t *testing.T) {
+			program := prepare(t)
+			t.Run("listens on IPv6 without a resolver", func(t *testing.T) { listensOnIPv6(t, program) })
+
+			url := start(t, program, "127.0.0.1")
+			t.Run("responds to no GET but its health check", func(t *testing.T) { respondsOnlyToItsCheck(t, url) })
+			t.Run("sends a length", func(t *testing.T) { sendsALength(t, url) })
+			t.Run("accepts half an emoji", func(t *testing.T) { acceptsHalfAnEmoji(t, url) })
+			t.Run("responds to a number of 5000 digits", func(t *testing.T) { postTurn(t, url, `"tea"`, strings.Repeat("9", 5000)) })
+			if name != "bank in Go" { // which has only integers
+				t.Run("refuses to store infinity", func(t *testing.T) { failsTheTurn(t, url, "1e999") })
+			}
+		})
+	}
+}
+
+func TestOtherExamplesListenOnIPv6WithoutAResolver(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for _, path := range []string{"auction/auction.py", "chat/chat.py", "sqlite/notes.py", "uploads/uploads.py"} {
+		t.Run(path, func(t *testing.T) {
+			dir := t.TempDir()
+			must(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
+			t.Setenv("PACELINE_VOLUMES", dir)
+			t.Setenv("DATABASE", filepath.Join(dir, "chat.db"))
+			t.Setenv("PACELINE_INSTANCE", "test")
+			t.Setenv("PACELINE_TOKEN", "test")
+			t.Setenv("PACELINE_API", fmt.Sprint("http://127.0.0.1:", harness.PortBase(t)))
+
+			listensOnIPv6(t, example(path, "/usr/bin/python3")(t))
+		})
+	}
+}
+
+// JSON.stringify writes these values as null, which would delete the total.
+func TestTheNodeStarterDeletesNoValueByAccident(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for _, l := range starter.Languages {
+		if l.Name != "node" {
+			continue
+		}
+
+		program := writeStarter(t, l)
+		const handler = `const money = (cents) => ({ toJSON: () => cents })
+			const totals = (n) => [40 + n, new Date(n), money(40 + n), new Date(0), null, money(40)]
+			export const handle = (turn) => ({ values: { total: totals(turn.body.n)[turn.body.extra] } })`
+		must(t, os.WriteFile(filepath.Join(filepath.Dir(program), l.Handler), []byte(handler), 0o600))
+		url := start(t, program, "127.0.0.1")
+
+		failsTheTurn(t, url, "0")
+		failsTheTurn(t, url, "1")
+		failsTheTurn(t, url, "2")
+		for index, want := range map[string]string{"3": `"total":"1970-01-01T00:00:00.000Z"`, "4": `"total":null`, "5": `"total":40`} {
+			if _, reply := postTurn(t, url, `"tea"`, index); !strings.Contains(reply, want) {
+				t.Errorf("the reply %q lacks %s", reply, want)
+			}
+		}
+	}
+}
+
+func listensOnIPv6(t *testing.T, program string) {
+	l, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skipf("needs IPv6: %v", err)
+	}
+	must(t, l.Close())
+
+	send(t, http.MethodGet, start(t, program, "::1")+"/healthz", "")
+}
+
+func respondsOnlyToItsCheck(t *testing.T, url string) {
+	if resp, _ := send(t, http.MethodGet, url+"/healthz", ""); resp.StatusCode != http.StatusOK {
+		t.Errorf("the health check gets %s", resp.Status)
+	}
+
+	for _, path := range []string{"/", "/carts/anna", "/carts/healthz", "/healthz/anna"} {
+		resp, _ := send(t, http.MethodGet, url+path, "")
+		if resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusMethodNotAllowed {
+			t.Errorf("GET %s gets %s", path, resp.Status)
+		}
+	}
+}
+
+func sendsALength(t *testing.T, url string) {
+	const size = 10_000 // Go adds the length to a small response by itself
+	resp, reply := postTurn(t, url, `"`+strings.Repeat("é", size)+`"`, "null")
+	if resp.StatusCode != http.StatusOK || len(reply) < size || !json.Valid([]byte(reply)) || resp.ContentLength != int64(len(reply)) {
+		t.Errorf("got %s with %d bytes, and the length %d", resp.Status, len(reply), resp.ContentLength)
+	}
+}
+
+func acceptsHalfAnEmoji(t *testing.T, url string) {
+	resp, reply := postTurn(t, url, `"\ud83d \uDE00 \ud83d\uD83D\ude00 \\ud83d \\\ud83d \ud55c"`, "null")
+
+	var decoded any // in which each half is U+FFFD
+	err := json.Unmarshal([]byte(reply), &decoded)
+	if err != nil || !strings.Contains(fmt.Sprint(decoded), "\uFFFD \uFFFD \uFFFD\U0001F600 \\ud83d \\\uFFFD \uD55C") {
+		t.Errorf("got %s: %s", resp.Status, reply)
+	}
+}
+
+func failsTheTurn(t *testing.T, url, extra string) {
+	t.Helper()
+	if resp, reply := postTurn(t, url, `"tea"`, extra); resp.StatusCode != http.StatusInternalServerError {
+		t.Errorf("with %s, got %s: %s", extra, resp.Status, reply)
+	}
+}
+
+// postTurn posts a turn that is both an item and a payment. The reply of each program has the name. That of a program
+// without types also has extra, which is any JSON.
+func postTurn(t *testing.T, url, name, extra string) (*http.Response, string) {
+	t.Helper()
+	const turn = `{"kind": "request", "key": "anna", "id": "1", "method": "POST", "values": {"items": [%[2]s]},
+		"body": {"name": %[1]s, "to": %[1]s, "amount": 5, "extra": %[2]s}}`
+	return send(t, http.MethodPost, url, fmt.Sprintf(turn, name, extra))
+}
+
+// send fails the test unless the request gets a whole response.
+func send(t *testing.T, method, url, body string) (*http.Response, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	must(t, err)
+
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: deadline}
+	resp, err := client.Do(req)
+	must(t, err)
+	defer resp.Body.Close()
+
+	text, err := io.ReadAll(resp.Body)
+	must(t, err)
+	return resp, string(text)
+}
+
+// start runs a program in its folder until the test ends, and returns its URL once it listens.
+func start(t *testing.T, program, ip string) string {
+	t.Helper()
+	hooks := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(hooks, "sitecustomize.py"), []byte(noLookups), 0o600))
+	port := strconv.Itoa(harness.PortBase(t))
+
+	cmd := exec.Command(program)
+	cmd.Dir = filepath.Dir(program)
+	cmd.Env = append(cmd.Environ(), "PACELINE_ADDRESS="+ip, "PORT="+port, "PYTHONPATH="+hooks, "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Stderr = t.Output()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	must(t, cmd.Start())
+
+	exited := make(chan error, 1)
+	go func() {
+		exited <- cmd.Wait()
+		close(exited)
+	}()
+	t.Cleanup(func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // also its workers
+		<-exited
+	})
+
+	address := net.JoinHostPort(ip, port)
+	timeout := time.After(deadline)
+	for {
+		if conn, err := net.Dial("tcp", address); err == nil {
+			must(t, conn.Close())
+			return "http://" + address
+		}
+
+		select {
+		case err := <-exited:
+			t.Fatalf("the program has exited without listening on %s: %v", address, err)
+		case <-timeout:
+			t.Fatalf("the program does not listen on %s", address)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// example returns a function that returns the path of an example's program, if its tools are installed.
+func example(path string, tools ...string) func(*testing.T) string {
+	return func(t *testing.T) string {
+		for _, tool := range tools {
+			tier.RequireProgram(t, tool)
+		}
+
+		program, err := filepath.Abs(filepath.Join(examples, path))
+		must(t, err)
+		return program
+	}
+}
+
+func buildBank(t *testing.T) string {
+	program := filepath.Join(t.TempDir(), "bank")
+	must(t, harness.Build(program, "examples/bank/go"))
+	return program
+}
+
+// writeStarter writes and builds a starter, and returns the path of its program.
+func writeStarter(t *testing.T, l starter.Language) string {
+	tier.RequireProgram(t, l.Tool)
+	dir := filepath.Join(t.TempDir(), "cart")
+	_, err := starter.Starter{Language: l, Example: starter.Cart}.Write(dir)
+	must(t, err)
+
+	build := exec.Command("sh", "-c", l.Build)
+	build.Dir = dir
+	build.Stderr = t.Output()
+	must(t, build.Run())
+	return filepath.Join(dir, l.Command)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,81 @@
+package cli_test
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/pacelinehq/paceline/cmd/cli"
+	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+)
+
+// deployer returns a function that runs `paceline deploy -d` against a cluster. It returns the exit code and
+// the writes that were sent.
+func deployer(t *testing.T, cluster *httpapitest.Cluster) func(args string) (int, string) {
+	api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
+	if err != nil {
+		t.Fatal(err)
+	}
+	api.Start()
+
+	var mu sync.Mutex
+	var writes []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			mu.Lock()
+			writes = append(writes, r.Method)
+			mu.Unlock()
+		}
+		api.ServeHTTP(w, r)
+	}))
+	t.Cleanup(func() {
+		_ = api.Shutdown(context.Background())
+		server.Close()
+	})
+
+	env := map[string]string{"PACELINE_ENDPOINTS": server.URL, "PACELINE_LOGIN_FILE": t.TempDir() + "/login.json"}
+	return func(args string) (int, string) {
+		var out bytes.Buffer
+		root := cli.New(cli.Options{Out: &out, Err: &out, Env: func(name string) string { return env[name] }})
+		code := cli.Run(t.Context(), root, strings.Fields("deploy -d "+args))
+		t.Logf("deploy %s: %s", args, &out)
+
+		mu.Lock()
+		defer mu.Unlock()
+		sent := strings.Join(writes, " ")
+		writes = nil
+		return code, sent
+	}
+}
+
+func TestDeployIsOneWrite(t *testing.T) {
+	cluster := httpapitest.New("n1")
+	deploy := deployer(t, cluster)
+	for _, step := range []struct {
+		args string
+		code int
+	}{
+		{"shop --command @sample --env A=1 --min 2 --route", exit.OK},
+		{"shop --env B=2 --min 3", exit.OK},
+		{"shop --env B=2 --stop-signal-all=false", exit.OK},
+		{"shop --secret A2=none", exit.NotFound},
+		{"other --command @sample --route", exit.Conflict},
+	} {
+		if code, sent := deploy(step.args); code != step.code || sent != http.MethodPost {
+			t.Errorf("%s: exit code %d after %s, want %d after one POST", step.args, code, sent, step.code)
+		}
+	}
+
+	s := cluster.State()
+	g, _ := s.Groups.Get("shop")
+	template, _ := s.Templates.Get("shop")
+	if g.Version != 2 || g.MaxSize != 3 || len(template.Environment) != 2 || s.Templates.Has("other") {
+		t.Errorf("group %+v, template %+v", g, template)
+	}
+}

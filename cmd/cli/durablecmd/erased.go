@@ -1,0 +1,46 @@
+package durablecmd
+
+import (
+	"context"
+	"encoding/base64"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// erasedKeys is what the cluster's record of erasures has about some keys.
+type erasedKeys struct {
+	has map[string]bool
+	// isRecorded is false below feature level 17, and isComplete if the cluster has forgotten erasures of the period.
+	isRecorded, isComplete bool
+}
+
+// findErased asks which keys of a group were erased after the state with a time and an index. Both are zero for all erasures.
+func findErased(ctx context.Context, c *client.Client, group string, keys []string, after time.Time, index uint64) (erasedKeys, error) {
+	erased := erasedKeys{has: map[string]bool{}, isRecorded: true, isComplete: true}
+	for chunk := range slices.Chunk(keys, durablekeys.MaxRepairs) {
+		q := client.ErasedKeysQuery{After: after, AfterIndex: index}
+		for _, key := range chunk {
+			q.KeysBase64 = append(q.KeysBase64, base64.StdEncoding.EncodeToString([]byte(key)))
+		}
+
+		found, err := c.FindErasedKeys(ctx, group, q)
+		if code := client.CodeOf(err); code == fsm.NotOffered || code == fsm.NotFound { // a node of 0.8.0 lacks the route
+			return erasedKeys{isComplete: true}, nil
+		}
+		if err != nil {
+			return erasedKeys{}, err
+		}
+
+		erased.isComplete = erased.isComplete && found.Complete
+		for n, key := range chunk {
+			if slices.Contains(found.KeysBase64, q.KeysBase64[n]) {
+				erased.has[key] = true
+			}
+		}
+	}
+	return erased, nil
+}

@@ -1,0 +1,119 @@
+package durablecmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+func messageView(out *output.Printer) output.View[client.DurableMessage] {
+	return output.View[client.DurableMessage]{
+		Name: func(m *client.DurableMessage) string { return m.ID },
+		Columns: []output.Column[client.DurableMessage]{
+			{Title: "ID", Cell: func(m *client.DurableMessage) string { return m.ID }},
+			{Title: "TO", Cell: func(m *client.DurableMessage) string {
+				return receiverText(m.ToGroup, exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+			}},
+			{Title: "DUE", Cell: func(m *client.DurableMessage) string { return out.Stamp(m.Due) }},
+			{Title: "BODY", Cell: func(m *client.DurableMessage) string { return abbreviateJSON(m.JSON, out.Format == "wide") }},
+			{Title: "FAILURES", IsOptional: true, Cell: func(m *client.DurableMessage) string {
+				if m.Failures == 0 {
+					return ""
+				}
+				return fmt.Sprintf("%d (%s), next try %s", m.Failures, m.LastError, out.Relative(m.NextTry))
+			}},
+		},
+	}
+}
+
+// receiverText names the receiver of a message. group is "" for the sender's own.
+func receiverText(group, key string) string {
+	if group == "" {
+		return output.Abbreviate(key)
+	}
+	return output.Abbreviate(key) + " in group " + group
+}
+
+func durableMessages(env *command.Env) *cobra.Command {
+	cmd := command.ListVerb(env, "messages GROUP KEY", "List the waiting messages that a durable key has sent",
+		"paceline durable messages bank anna", command.Exactly(2), messageView(env.Out),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.DurableMessage], error) {
+			return c.ListDurableMessages(ctx, args[0], args[1], opts...)
+		})
+	return env.Complete(cmd, durableGroupNames, durableKeyNames)
+}
+
+func durableRetry(env *command.Env) *cobra.Command {
+	cmd := env.Verb("retry GROUP KEY", "Deliver the failing messages of a durable key now, also if they are parked",
+		"paceline durable retry bank anna", command.Exactly(2),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			count, err := applyToMessages(ctx, c, args[0], changeOf(args[1], durablekeys.RetryMessages))
+			if err != nil {
+				return err
+			}
+			return env.Out.Say("made %s due", format.Count(count, "failing message"))
+		})
+	return env.Complete(cmd, durableGroupNames, durableKeyNames)
+}
+
+func durableDiscard(env *command.Env) *cobra.Command {
+	var id, to, toGroup string
+	var isAll bool
+	var cmd *cobra.Command
+	cmd = env.Verb("discard GROUP KEY", "Discard waiting messages that a durable key has sent",
+		"paceline durable discard bank anna --id 6f1c0e4d9a7b43f2a1c5d8e0b3f79a26\npaceline durable discard bank anna --to ben", command.Exactly(2),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			// An unset variable must not widen the choice.
+			isBlank := (id == "" && cmd.Flags().Changed("id")) || (to == "" && cmd.Flags().Changed("to"))
+			if isSelective := id != "" || to != ""; isSelective == isAll || isBlank {
+				return &exit.UsageError{Text: "choose the messages with --id or --to, or with --all", Hint: "`paceline durable messages` lists them"}
+			}
+
+			if cmd.Flags().Changed("to-group") && (toGroup == "" || to == "") {
+				return exit.Usagef("--to-group needs the name of a group, and --to")
+			}
+
+			change := changeOf(args[1], durablekeys.DiscardMessages)
+			change.Message, change.ToGroup = id, toGroup
+			change.To, change.ToBase64 = textOrBase64(to)
+			count, err := applyToMessages(ctx, c, args[0], change)
+			if err != nil {
+				return err
+			}
+			return env.Out.Say("discarded %s", format.Count(count, "message"))
+		})
+	cmd.Long = cmd.Short + `.
+
+What the sender has changed stays, so a discarded transfer is debited and never credited. A message may have taken effect
+just before it is discarded, but none does after the command has succeeded. That needs feature level 16.
+
+` + loopHelp
+	cmd.Flags().StringVar(&id, "id", "", "discard the message with this ID")
+	cmd.Flags().StringVar(&to, "to", "", "discard the messages to this key")
+	cmd.Flags().StringVar(&toGroup, "to-group", "", "the group of the key in --to, if it is another one")
+	cmd.Flags().BoolVar(&isAll, "all", false, "discard all waiting messages of the key, including its timers")
+	return env.Complete(cmd, durableGroupNames, durableKeyNames)
+}
+
+// maxMessageRounds bounds the changes for one key, whose program may keep sending. It is enough for the fullest outbox.
+const maxMessageRounds = 10_000
+
+// applyToMessages repeats a change until it has reached all messages that it selects, and returns their number.
+func applyToMessages(ctx context.Context, c *client.Client, group string, change client.DurableChange) (count int, err error) {
+	for range maxMessageRounds {
+		result, err := apply(ctx, c, group, change)
+		count += result.Messages
+		if err != nil || !result.HasMore {
+			return count, err
+		}
+	}
+	return count, fmt.Errorf("stopped after %s, because more keep coming", format.Count(count, "message"))
+}

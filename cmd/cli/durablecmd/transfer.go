@@ -1,0 +1,172 @@
+package durablecmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+func durableExport(env *command.Env) *cobra.Command {
+	var prefix string
+	cmd := env.Verb("export GROUP", "Export durable keys as JSON lines for `durable import`",
+		"paceline durable export bank > bank.jsonl\npaceline durable export bank --prefix shop- | paceline durable import bank2", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			out := bufio.NewWriter(env.Out.DataOut())
+			return errors.Join(exportKeys(ctx, c, args[0], prefix, out), out.Flush())
+		})
+	cmd.Long = cmd.Short + ".\n\nEach key has its values and its alarm of one moment, but keys differ in that moment, and messages are left out.\nSo an export is no backup: a transfer that is under way may be missing from it, or be in it twice."
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only export keys with this prefix")
+	return env.Complete(cmd, durableGroupNames)
+}
+
+func exportKeys(ctx context.Context, c *client.Client, group, prefix string, out io.Writer) error {
+	if _, err := io.WriteString(out, beginMark); err != nil {
+		return err
+	}
+
+	count := 0
+	err := c.ExportDurableKeys(ctx, group, prefix, func(state *client.DurableState) error {
+		count++
+		_, err := out.Write(lineOf(state))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	_, err = out.Write(fmt.Appendf(nil, endMark, count))
+	return err
+}
+
+func durableImport(env *command.Env) *cobra.Command {
+	var path string
+	var t transfer
+	cmd := env.Verb("import GROUP", "Import durable keys from JSON lines, each key as a whole",
+		"paceline durable import bank -f bank.jsonl\npaceline durable import bank -f bank.jsonl --overwrite --dry-run", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			in, name := env.In.Stdin, command.InputName(path)
+			if path != "-" {
+				file, err := env.In.Open(path)
+				if err != nil {
+					return err
+				}
+				defer func() { _ = file.Close() }()
+				in = file
+			}
+
+			if err := checkKeyFile(in, name); err != nil {
+				return err
+			}
+			return t.run(ctx, env.Out, c, args[0], func(take func(*durablekeys.Whole) error) error { return readKeyFile(in, name, take) })
+		})
+	cmd.Long = cmd.Short + ".\n\nA line has a key with all its values, and may have an alarm:\n\n" +
+		`  {"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}` +
+		"\n\nA key that is not text is in keyBase64. An alarm in the past is delivered at once. No key may be in two lines."
+	cmd.Flags().StringVarP(&path, "file", "f", "-", "file to import, or - for standard input")
+	cmd.Flags().BoolVar(&t.overwrites, "overwrite", false, "replace keys that exist; by default they are skipped, so an import is safe to repeat")
+	cmd.Flags().BoolVar(&t.isDryRun, "dry-run", false, "change nothing, and show the differences")
+	return env.Complete(cmd, durableGroupNames)
+}
+
+// checkKeyFile reads a regular file once before the import, so that one with a mistake changes nothing.
+func checkKeyFile(in io.Reader, name string) error {
+	file, isFile := in.(*os.File)
+	if !isFile {
+		return nil
+	}
+	info, statErr := file.Stat()
+	start, seekErr := file.Seek(0, io.SeekCurrent)
+	if statErr != nil || seekErr != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+
+	if err := readKeyFile(file, name, func(*durablekeys.Whole) error { return nil }); err != nil {
+		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
+	}
+	_, err := file.Seek(start, io.SeekStart)
+	return err
+}
+
+// keySource passes whole keys to take.
+type keySource func(take func(*durablekeys.Whole) error) error
+
+// transfer writes the keys of a file into a group's data, or shows what that would change.
+type transfer struct{ overwrites, isDryRun bool }
+
+func (t transfer) run(ctx context.Context, out *output.Printer, c *client.Client, group string, keys keySource) error {
+	if _, err := c.GetKeyspace(ctx, fsm.DurableDataName(group)); err != nil {
+		return err
+	}
+	if t.isDryRun {
+		return t.show(ctx, out, c, group, keys)
+	}
+
+	var ifRevision *uint64
+	if !t.overwrites {
+		ifRevision = new(uint64)
+	}
+
+	m := &Importer{Client: c, Group: group}
+	err := keys(func(w *durablekeys.Whole) error {
+		before := m.Replaced + m.Skipped
+		err := m.Add(ctx, w, ifRevision)
+		if m.Replaced+m.Skipped > before {
+			out.Progress("%s", t.outcome(m))
+		}
+		return err
+	})
+	if _, isMistake := errors.AsType[*textfile.Error](err); err == nil || isMistake { // all keys before a mistake are written
+		err = errors.Join(err, m.Flush(ctx))
+	}
+	out.Progress("")
+
+	if err != nil {
+		out.Notef("%s before the error; %s", t.outcome(m), describeAftermath(err))
+		return err
+	}
+	return out.Say("%s", t.outcome(m))
+}
+
+// describeAftermath says whether a failed transfer has left its keys whole. Without --overwrite, the next import would skip a partial one.
+func describeAftermath(err error) string {
+	if _, isRepeated := errors.AsType[repeatedKeyError](err); isRepeated {
+		return "the repeated key may now have only its first line, so import its merged line with --overwrite"
+	}
+	return "no key was written in part"
+}
+
+func (t transfer) outcome(m *Importer) string {
+	text := fmt.Sprintf("wrote %s to %s", format.Count(m.Replaced, "key"), m.Group)
+	if !t.overwrites {
+		text += fmt.Sprintf(" (%d already existed)", m.Skipped)
+	}
+	return text
+}
+
+func (t transfer) show(ctx context.Context, out *output.Printer, c *client.Client, group string, keys keySource) error {
+	d := &dryRun{out: out, client: c, group: group, keepsLive: !t.overwrites}
+	err := keys(func(w *durablekeys.Whole) error {
+		out.Progress("%s", d.summary())
+		return d.add(ctx, w)
+	})
+
+	out.Progress("")
+	if err == nil {
+		out.Notef("%s", d.summary())
+	}
+	return err
+}

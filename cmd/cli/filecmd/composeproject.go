@@ -1,0 +1,234 @@
+package filecmd
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/await"
+	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/cmd/compose"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+// composeProject is a Compose project whose artifacts are built and hashed. It is translated again when the nodes report more about
+// its images.
+type composeProject struct {
+	files *compose.Project
+	facts compose.Facts
+	// digests are those of its uploads, by ID.
+	digests map[string]string
+	// base has what the flags ask for.
+	base client.ApplyRequest
+
+	result  *compose.Result
+	request client.ApplyRequest
+	// rollouts has, by group, the newest rollout that was under way after an apply.
+	rollouts map[string]int
+}
+
+// rememberRollouts adds the rollouts of applied items. A second apply does not report those that have ended meanwhile.
+func (p *composeProject) rememberRollouts(items []fsm.PlanItem) {
+	for _, i := range items {
+		if i.Kind == fsm.KindGroup && i.Rollout != 0 {
+			p.rollouts[i.Name] = i.Rollout
+		}
+	}
+}
+
+// translate translates the project with its present facts, and sets result and request.
+func (p *composeProject) translate() error {
+	result, err := compose.Translate(p.files, p.facts)
+	if err != nil {
+		return errCompose(err)
+	}
+
+	req := p.base
+	for _, u := range result.Uploads {
+		result.SetArtifact(u.ID, p.digests[u.ID])
+		req.Uploads = append(req.Uploads, p.digests[u.ID])
+	}
+	if req.Prune { // a Compose project prunes only its own resources
+		req.Prune, req.Delete = false, result.Leftovers
+	}
+
+	for _, r := range result.Resources {
+		raw, err := json.Marshal(r.Fields)
+		if err != nil {
+			return err
+		}
+		req.Items = append(req.Items, client.Description{Kind: r.Kind, Name: r.Name, Source: r.Source.String(), Fields: raw})
+	}
+
+	p.result, p.request = result, req
+	return nil
+}
+
+// addImageVolumes asks the nodes for the VOLUME paths of the pulled images, and translates the project again with volumes for them.
+// It returns the groups that gain a volume, and the plan from before that. It ignores a failed request, which is safe: a node
+// refuses to start a container that lacks a volume.
+func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) (gained []string, planned []fsm.PlanItem, _ error) {
+	if len(p.result.Pulled) == 0 {
+		return nil, nil, nil
+	}
+
+	probe := p.request
+	probe.ChangeVolumes = true // a deleted group may have left the very volume that is yet to be found
+	if plan, err := c.Plan(ctx, probe); err == nil {
+		planned = plan.Items
+	}
+
+	for _, i := range planned {
+		if i.Kind != fsm.KindGroup || !slices.Contains(p.result.Pulled, i.Name) {
+			continue
+		}
+
+		report := i.Image
+		if i.Result == fsm.PlanUnchanged {
+			report, _ = c.GroupImage(ctx, i.Name, command.Strong, client.Once())
+		}
+		if report == nil || !report.Known {
+			continue
+		}
+
+		p.facts.UnmountedVolumes[i.Name] = report.UnmountedVolumes
+		if len(report.UnmountedVolumes) > 0 {
+			gained = append(gained, i.Name)
+		}
+	}
+	return gained, planned, p.translate()
+}
+
+// applyProject applies a Compose project. If a node refuses an image because it finds a VOLUME only after the pull, applyProject
+// adds the volume and applies again.
+func applyProject(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
+	deadline := time.Now().Add(wait)
+	failure := applyPlan(ctx, out, c, req, f, wait)
+	f.project.rememberRollouts(f.applied)
+
+	for range f.project.result.Pulled { // each round adds the volumes of at least one of these groups
+		if failure == nil || !f.isApplied || req.Plan != "" || !f.prepareSecondApply(ctx, c) {
+			break
+		}
+		if wait != await.NoTimeLimit {
+			wait = max(time.Until(deadline), time.Millisecond)
+		}
+
+		out.Notef("note: an image that the nodes have just pulled declares a VOLUME; applying again, with a volume for it")
+		if out.ForPrograms() { // standard output already has the one document that a program expects
+			out = out.OnStderr()
+		}
+		failure = applyPlan(ctx, out, c, f.project.request, f, wait)
+		f.project.rememberRollouts(f.applied)
+	}
+	return failure
+}
+
+// prepareSecondApply translates an applied project again, for the cluster as it is now. It reports whether to apply the result: a
+// group must gain a volume, no review may be needed, and nothing else may change, because that would undo another user's change.
+func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
+	f.isApplied, f.pull, f.secrets, f.artifacts = false, false, nil, nil
+
+	p := f.project
+	facts, err := f.factsOf(ctx, c, p.files)
+	facts.ImageVolumes = p.facts.ImageVolumes // keep the volumes of the built images
+	facts.Created = slices.DeleteFunc(slices.Clone(p.result.Pulled), func(group string) bool {
+		existed := p.facts.Groups[group] != nil || len(p.facts.Volumes[group]) > 0
+		return existed && !slices.Contains(p.facts.Created, group)
+	})
+	p.facts, p.base = facts, client.ApplyRequest{}
+	if err != nil || p.translate() != nil {
+		return false
+	}
+
+	gained, planned, err := p.addImageVolumes(ctx, c)
+	return err == nil && len(gained) > 0 && len(p.result.Reviews) == 0 && compose.IsAsApplied(planned, gained)
+}
+
+// localSecret is a secret that an apply creates.
+type localSecret struct {
+	name  string
+	value []byte
+}
+
+// findSecrets reads the values of the project's secrets that the cluster lacks, and returns a note for each secret. It never
+// overwrites a secret: the stored value cannot be compared, and the local file may be meant for development.
+func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *compose.Project, secrets []compose.Secret, isRestricted bool) (notes []compose.Message, err error) {
+	if len(secrets) == 0 {
+		return nil, nil
+	}
+	existing, err := command.AllPages(ctx, c.ListSecrets, command.Strong)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, s := range secrets {
+		note := compose.Message{Places: []compose.Place{s.Source}, Text: "apply creates the secret " + s.Name}
+		if slices.ContainsFunc(existing, func(other fsm.Secret) bool { return other.Name == s.Name }) {
+			note.Text, note.Remedy = "the secret "+s.Name+" is NOT compared with yours, and keeps the value that it has", "to change it: "+setSecretCommand(s)
+		} else if isRestricted {
+			return nil, &exit.UsageError{Text: s.Source.String() + ": only an admin can create the secret " + s.Name, Hint: "with an admin's token: " + setSecretCommand(s)}
+		} else {
+			value, err := readSecret(project, s)
+			if err != nil {
+				return nil, err
+			}
+			f.secrets = append(f.secrets, localSecret{name: s.Name, value: value})
+		}
+		notes = append(notes, note)
+	}
+	return notes, nil
+}
+
+// readSecret returns the value of a project's secret, from its file or its variable. An empty value is an error.
+func readSecret(project *compose.Project, s compose.Secret) (value []byte, err error) {
+	value = []byte(s.Value)
+	if s.Path != "" {
+		value, err = textfile.ReadValueFile(filepath.Join(project.Dir, filepath.FromSlash(s.Path)), fsm.MaxSecret)
+	}
+	if err == nil && len(value) > 0 {
+		return value, nil
+	}
+
+	problem := exit.Usagef("%s: the secret %s is empty or not set", s.Source, s.Name)
+	if err != nil {
+		problem = exit.Usagef("%s: cannot read ./%s: %s", s.Source, s.Path, textfile.Reason(err))
+	}
+	problem.Hint = "give it a value, or create it first: paceline secret set " + s.Name
+	return nil, problem
+}
+
+func setSecretCommand(s compose.Secret) string {
+	if s.Path == "" {
+		return "printenv " + s.Variable + " | paceline secret set " + s.Name
+	}
+	return "paceline secret set " + s.Name + " < " + s.Path
+}
+
+// createSecrets creates the secrets that a plan has assumed. It fails if one has appeared since.
+func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret) error {
+	for k, s := range secrets {
+		if _, err := c.PutSecret(ctx, s.name, s.value, client.IfAbsent()); err != nil {
+			dropSecrets(ctx, c, secrets[:k])
+			return err
+		}
+	}
+	return nil
+}
+
+// dropSecrets deletes the secrets that a failed apply has created, so that the next apply reads their files again. If the apply has
+// succeeded after all, its templates use the secrets, and the node refuses to delete them.
+func dropSecrets(ctx context.Context, c *client.Client, secrets []localSecret) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second) // also after Ctrl-C
+	defer cancel()
+
+	for _, s := range secrets {
+		_ = c.DeleteSecret(ctx, s.name, client.Once())
+	}
+}

@@ -1,0 +1,232 @@
+package filecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/await"
+	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/cmd/cli/spec"
+	"github.com/pacelinehq/paceline/cmd/cli/upload"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/deploy"
+)
+
+// SettingsFile is the name of the file with a folder's settings.
+const SettingsFile = "paceline.yaml"
+
+// Folder is a program's folder with its settings, as `paceline deploy` ships it.
+type Folder struct {
+	// Settings is the path of its [SettingsFile].
+	Settings string
+	fleet    fleet
+}
+
+// HasSettings reports whether a directory has a [SettingsFile].
+func HasSettings(dir string) bool {
+	info, err := os.Stat(filepath.Join(dir, SettingsFile))
+	return err == nil && info.Mode().IsRegular()
+}
+
+// ReadFolder reads the settings in a directory. It runs nothing.
+func ReadFolder(env *command.Env, dir string) (*Folder, error) {
+	settings := filepath.Join(dir, SettingsFile)
+	read, err := readFleet(env, []string{settings})
+	if err != nil {
+		return nil, err
+	}
+	return &Folder{Settings: settings, fleet: *read}, nil
+}
+
+// Items returns the folder's resources of a kind.
+func (d *Folder) Items(kind string) []Item {
+	return slices.DeleteFunc(slices.Clone(d.fleet.items), func(i Item) bool { return i.Kind != kind })
+}
+
+// FolderOptions are the flags of `paceline deploy` that apply to a folder.
+type FolderOptions struct {
+	Plan                                           string
+	IsDryRun, Detach, WaitsForWatch, ChangeVolumes bool
+	// BeforeWait is called once the plan is applied.
+	BeforeWait func(context.Context, []fsm.PlanItem) error
+}
+
+// Deploy builds the folder, shows the plan, applies it, and waits for the groups. It may be called once.
+func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client, o FolderOptions) error {
+	if err := checkHash(o.Plan); err != nil {
+		return err
+	}
+
+	f := &fileFlags{isFolder: true, files: []string{d.Settings}, mayBuild: true, waitsForWatch: o.WaitsForWatch, beforeWait: o.BeforeWait, fleet: d.fleet}
+	defer f.stage.close()
+	f.furtherReview = func(ctx context.Context, plan *fsm.Plan) (string, error) { return d.reasonToConfirm(ctx, c, plan) }
+	if env.In.CanPrompt() {
+		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, d.name()) }
+	}
+
+	d.noteEnvFile(env.Out)
+	req, err := f.fleetRequest(ctx, env, c, client.ApplyRequest{Plan: o.Plan, ChangeVolumes: o.ChangeVolumes})
+	if err != nil {
+		return err
+	}
+
+	var wait time.Duration
+	if !o.Detach {
+		wait = await.NoTimeLimit
+	}
+	if o.IsDryRun {
+		err = d.showDryRun(ctx, env.Out, c, req, f)
+	} else {
+		err = applyPlan(ctx, env.Out, c, req, f, wait)
+	}
+	return d.fleet.locate(&cobra.Command{}, d.explainMissingSecrets(ctx, c, err)) // no flag has set a field
+}
+
+// name returns the word that confirms a plan: the name of the folder's first group.
+func (d *Folder) name() string {
+	if groups := d.Items(fsm.KindGroup); len(groups) > 0 {
+		return groups[0].Names[0]
+	}
+	return "yes"
+}
+
+// noteEnvFile says that the folder's .env stays here, unless the template's secrets show that the user knows.
+func (d *Folder) noteEnvFile(out *output.Printer) {
+	for _, p := range programFolders(d.fleet.items) {
+		info, err := os.Stat(filepath.Join(p.path, upload.EnvFile))
+		if err == nil && !info.IsDir() && p.templates[0].Fields["secrets"] == nil {
+			out.Notef("note: %s is never uploaded; give the template of %s its values as environment or secrets", upload.EnvFile, p.templates[0].Names[0])
+		}
+	}
+}
+
+func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags) error {
+	req.Plan = ""
+	plan, err := f.plan(ctx, c, req)
+	if err != nil {
+		return err
+	}
+
+	why, err := f.allReasonsToReview(ctx, plan)
+	if err != nil {
+		return err
+	}
+
+	warnOfPlannedImages(out, plan)
+	for k, a := range f.artifacts { // each has a snapshot
+		f.stage.snapshots[k].WarnOfEnvFiles(out, a.path)
+	}
+	if err := showPlan(out, plan); err != nil {
+		return err
+	}
+	if why != "" {
+		out.Notef("this plan needs your review: %s", why)
+	}
+	out.Notef("dry run: nothing was uploaded or changed")
+	return nil
+}
+
+// reasonToConfirm names the routes, variables, secrets and turns that a plan takes from running groups; "" if there are none.
+// It refuses a plan that reshards a keyspace.
+func (d *Folder) reasonToConfirm(ctx context.Context, c *client.Client, plan *fsm.Plan) (string, error) {
+	var reasons []string
+	for _, i := range plan.Items {
+		if i.Reshards {
+			return "", exit.Usagef("nothing was changed: keyspace %s would get another layout, which moves its keys", i.Name).
+				WithHint("change its layout first, with paceline keyspace reshard " + i.Name + ", and then deploy again")
+		}
+		if i.Kind != fsm.KindGroup || i.Result != fsm.PlanChanged {
+			continue
+		}
+
+		fromTemplate, err := d.droppedFromTemplate(ctx, c, i.Name)
+		if err != nil {
+			return "", err
+		}
+		if lost := append(deploy.DroppedRoutes(i.Changes), fromTemplate...); len(lost) > 0 {
+			reasons = append(reasons, fmt.Sprintf("group %s would lose %s, which %s lacks", i.Name, strings.Join(lost, ", "), d.Settings))
+		}
+	}
+	return strings.Join(reasons, "; "), nil
+}
+
+// droppedFromTemplate names the variables, secrets and turns that a group's instances have, and that its template in the folder lacks.
+// A plan cannot show them, because it compares a template with its newest version, which the group may not run.
+func (d *Folder) droppedFromTemplate(ctx context.Context, c *client.Client, group string) (lost []string, err error) {
+	templates := d.Items(fsm.KindTemplate)
+	at := slices.IndexFunc(templates, func(t Item) bool {
+		return slices.ContainsFunc(d.Items(fsm.KindGroup), func(g Item) bool { return g.Names[0] == group && g.Fields["template"] == t.Names[0] })
+	})
+	if at < 0 {
+		return nil, nil
+	}
+
+	g, err := c.GetGroup(ctx, group, command.Strong)
+	if err != nil {
+		return nil, err
+	}
+	running, err := c.GetTemplateVersion(ctx, g.Template, g.Version, command.Strong)
+	if err != nil {
+		return nil, err
+	}
+
+	next := templates[at].Fields
+	variables, secrets := spec.ObjectAt(next, "environment"), spec.ObjectAt(next, "secrets")
+	for _, name := range slices.Sorted(maps.Keys(running.Environment)) { // those of --env-file are often passwords
+		if variables[name] == nil && secrets[name] == nil {
+			lost = append(lost, "the variable "+name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(running.Secrets)) {
+		if secrets[name] == nil {
+			lost = append(lost, "the secret "+name)
+		}
+	}
+	if running.RegistrySecret != "" && next["registrySecret"] == nil {
+		lost = append(lost, "its registrySecret")
+	}
+	if running.Turns && next["turns"] != true { // clients could then forge them
+		lost = append(lost, "its turns")
+	}
+	return lost, nil
+}
+
+// explainMissingSecrets gives the error about one missing secret the commands that set all of them. Other errors stay as they are.
+func (d *Folder) explainMissingSecrets(ctx context.Context, c *client.Client, err error) error {
+	problem, isProblem := errors.AsType[*client.Problem](err)
+	if !isProblem || problem.Code != fsm.NotFound {
+		return err
+	}
+
+	missing := map[string]bool{}
+	for _, t := range d.Items(fsm.KindTemplate) {
+		secrets := spec.ObjectAt(t.Fields, "secrets")
+		for variable := range secrets {
+			name, _ := spec.ObjectAt(secrets, variable)["secret"].(string)
+			missing[name] = true
+		}
+	}
+	stored, _ := command.AllPages(ctx, c.ListSecrets, command.Strong) // after an error, the hint names them all
+	for _, s := range stored {
+		delete(missing, s.Name)
+	}
+
+	names := slices.Sorted(maps.Keys(missing))
+	if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(problem.Detail, "secret "+strconv.Quote(name)) }) {
+		problem.Hint = upload.EnvFile + " is only for paceline dev, and is never uploaded; to type the cluster's value: paceline secret set " + strings.Join(names, "; paceline secret set ")
+	}
+	return err
+}

@@ -1,0 +1,41 @@
+package setasidecmd
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/durablecmd"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// writeDurable replaces each key whole. One that the copy has deleted gets neither values nor an alarm.
+func writeDurable(ctx context.Context, c *client.Client, k *fsm.Keyspace, keys []client.SetAsideKey) (restored, refused int, err error) {
+	importer := durablecmd.Importer{Client: c, Group: k.Durable}
+	for _, key := range keys {
+		liveRevision := uint64(0)
+		if key.Live != nil {
+			liveRevision = key.Live.Revision
+		}
+
+		if err := importer.Add(ctx, savedWhole(&key), &liveRevision); err != nil {
+			return importer.Replaced, importer.Skipped, err
+		}
+	}
+
+	err = importer.Flush(ctx)
+	return importer.Replaced, importer.Skipped, err
+}
+
+func savedWhole(key *client.SetAsideKey) *durablekeys.Whole {
+	whole := &durablekeys.Whole{Key: exactKey(key)}
+	if key.Saved == nil {
+		return whole
+	}
+
+	whole.Alarm = key.Saved.Alarm
+	for _, v := range key.Saved.Values {
+		whole.Values = append(whole.Values, durablekeys.Value{Name: v.Name, JSON: []byte(v.JSON)})
+	}
+	return whole
+}

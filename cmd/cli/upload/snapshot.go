@@ -1,0 +1,103 @@
+package upload
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+)
+
+// EnvFile is the name of the file with a developer's secrets.
+const EnvFile = ".env"
+
+// privateName matches the names of a developer's own variables and of npm's registry token, and those of their copies, from
+// editors and by hand.
+var privateName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.(npmrc|envrc|env((\..+)?\.local)?)` +
+	`(~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*)?$`)
+
+// savedTurnName matches the files of `paceline durable save-turn`, which have a customer's data.
+var savedTurnName = regexp.MustCompile(`^turn-[0-9a-f]{8}\.json$`)
+
+// IsPrivate reports whether an entry of an artifact is [EnvFile], or a file like it. Those of published packages are not.
+func IsPrivate(h *tar.Header) bool {
+	return h.Typeflag == tar.TypeReg && privateName.MatchString(path.Base(h.Name)) && !strings.Contains(h.Name, "node_modules/")
+}
+
+// IsExecutable reports whether an entry of an artifact is an executable file.
+func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
+
+// PackWithoutEnv is [PackPath] for a directory, without saved turns and the files of [IsPrivate]. If the [EnvFile] in that directory
+// or in settingsDir is a link, it also leaves out the link's target.
+func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
+	return func(w io.Writer) (string, error) {
+		own, _ := os.Stat(filepath.Join(dir, EnvFile)) // without one, SameFile is false
+		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
+
+		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
+			hasPrivateName := privateName.MatchString(path.Base(name)) || savedTurnName.MatchString(path.Base(name))
+			return !info.IsDir() && (hasPrivateName || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+		})
+	}
+}
+
+// Snapshot is a packed artifact in a scratch file, which later changes of its source do not affect.
+type Snapshot struct {
+	Digest string
+	file   *os.File
+}
+
+// TakeSnapshot packs an artifact. The caller closes the result.
+func TakeSnapshot(pack PackFunc) (*Snapshot, error) {
+	file, err := os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
+	if err != nil {
+		return nil, err
+	}
+	_ = os.Remove(file.Name()) // now, so that nothing is left after a kill
+
+	digest, err := pack(file)
+	if err != nil {
+		_ = file.Close()
+		return nil, err
+	}
+	return &Snapshot{Digest: digest, file: file}, nil
+}
+
+func (s *Snapshot) content() io.Reader { return io.NewSectionReader(s.file, 0, math.MaxInt64) }
+
+// Pack is a [PackFunc].
+func (s *Snapshot) Pack(w io.Writer) (string, error) {
+	_, err := io.Copy(w, s.content())
+	return s.Digest, err
+}
+
+// Find returns the paths of the entries that match.
+func (s *Snapshot) Find(matches func(*tar.Header) bool) (names []string, err error) {
+	for archive := tar.NewReader(s.content()); ; {
+		h, err := archive.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return names, nil
+		case err != nil:
+			return nil, err
+		case matches(h):
+			names = append(names, h.Name)
+		}
+	}
+}
+
+// WarnOfEnvFiles names the files that usually hold passwords, as an upload of source does.
+func (s *Snapshot) WarnOfEnvFiles(out *output.Printer, source string) {
+	warnOfEnvFiles(out, source, s.content())
+}
+
+// Close frees the scratch file.
+func (s *Snapshot) Close() { _ = s.file.Close() }

@@ -1,0 +1,38 @@
+package upload_test
+
+import (
+	"archive/tar"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/pacelinehq/paceline/cmd/cli/upload"
+)
+
+func TestAFolderIsPackedWithoutPrivateFiles(t *testing.T) {
+	uploaded := []string{".env.example", ".environment", "env.js", "turn-order.json"}
+	private := []string{
+		".env", ".envrc", ".env.local", ".env.test.local", ".npmrc",
+		".env~", ".env.local~", ".npmrc~", "#.env#", "#.npmrc#", ".env.~1~", ".env.swp", ".env.local.swo", "..env.swp", "..env.un~", ".npmrc.swp",
+		".env.save.1", ".env___jb_old___", ".env.backup", ".env copy 2", ".env - Copy", ".env_old", "turn-6f1c0e4d.json",
+	}
+
+	dir := t.TempDir()
+	for _, name := range slices.Concat(uploaded, private) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("A=b"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	snapshot, err := upload.TakeSnapshot(upload.PackWithoutEnv(t.Context(), dir, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+
+	got, err := snapshot.Find(func(h *tar.Header) bool { return h.Typeflag == tar.TypeReg })
+	if err != nil || !slices.Equal(got, uploaded) {
+		t.Errorf("the upload has %q, want %q; error: %v", got, uploaded, err)
+	}
+}

@@ -1,0 +1,21 @@
+package node
+
+import (
+	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
+	"github.com/pacelinehq/paceline/scaling/driver/webhook"
+	"github.com/pacelinehq/paceline/volumes"
+)
+
+// Only some drivers have these abilities, and their users find them by type assertion.
+var (
+	_ driver.ExitConfirmer = (*docker.Driver)(nil)
+	_ driver.PortLister    = (*docker.Driver)(nil)
+	_ volume.Pauser        = (*docker.Driver)(nil)
+	_ conditions.Pinger    = (*docker.Driver)(nil)
+	_ bridgeFinder         = (*docker.Driver)(nil)
+	_ rootDirReporter      = (*docker.Driver)(nil)
+
+	_ conditions.Pinger = (*webhook.Driver)(nil)
+)

@@ -1,0 +1,16 @@
+package node
+
+import (
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
+	"github.com/pacelinehq/paceline/volumes"
+)
+
+// The process driver has these abilities only on Linux.
+var (
+	_ volume.Pauser    = (*process.Driver)(nil)
+	_ volume.Confiner  = (*process.Driver)(nil)
+	_ driver.PortOwner = (*process.Driver)(nil)
+	_ exposer          = (*process.Driver)(nil)
+	_ userReporter     = (*process.Driver)(nil)
+)

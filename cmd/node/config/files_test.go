@@ -1,0 +1,45 @@
+package config_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/cmd/node/config"
+)
+
+// A new flag that names a file fails here until it is in files.go.
+func TestEveryFileFlagIsProtected(t *testing.T) {
+	var c config.Config
+	flags := pflag.NewFlagSet("agent", pflag.ContinueOnError)
+	c.Flags(flags)
+
+	namesFile := regexp.MustCompile(`-(file|key|cert|command)$`)
+	isPublic := regexp.MustCompile(`-(ca-file|cert|command)$`)
+	flags.VisitAll(func(f *pflag.Flag) {
+		if !namesFile.MatchString(f.Name) {
+			return
+		}
+		file := filepath.Join(t.TempDir(), f.Name)
+		if os.WriteFile(file, nil, 0o600) != nil || f.Value.Set(file) != nil {
+			t.Fatalf("cannot set --%s", f.Name)
+		}
+
+		protected := c.HiddenPaths()
+		if isPublic.MatchString(f.Name) {
+			protected = c.ReadOnlyPaths()
+		}
+		if !slices.Contains(protected, file) {
+			t.Errorf("--%s is not protected from instances", f.Name)
+		}
+	})
+
+	c.File = os.DevNull
+	if slices.Contains(c.HiddenPaths(), os.DevNull) {
+		t.Error("--config /dev/null hides the device")
+	}
+}

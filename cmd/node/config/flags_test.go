@@ -1,0 +1,22 @@
+package config_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/release"
+)
+
+func TestHelpNamesTheLevelOfTheLatestRelease(t *testing.T) {
+	flags := pflag.NewFlagSet("node", pflag.ContinueOnError)
+	new(config.Config).Flags(flags)
+
+	want := fmt.Sprintf("%d for release %s", release.Latest().Level, release.Latest().Version)
+	if help := flags.Lookup("hold-feature-level").Usage; !strings.Contains(help, want) {
+		t.Errorf("the help lacks %q: %s", want, help)
+	}
+}

@@ -1,0 +1,171 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+)
+
+func (n *Node) schedulerReports() map[scheduler.Topic]scheduler.Report {
+	if n.scheduler == nil {
+		return nil
+	}
+	return n.scheduler.Reports()
+}
+
+func (n *Node) longQueues() map[string]durablekeys.LongQueues {
+	if n.scheduler == nil {
+		return nil
+	}
+	return n.scheduler.LongQueues()
+}
+
+// scheduledDemand returns, by group, the keys whose work waits for a slot at their owners.
+func (n *Node) scheduledDemand() map[string]int {
+	byGroup := map[string]int{}
+	for topic, r := range n.schedulerReports() {
+		byGroup[topic.Group] += r.Demand
+	}
+	return byGroup
+}
+
+// troubledWork returns, by group, what `status` needs to know of the alarms and messages at this node.
+func (n *Node) troubledWork() (failing map[string]diagnosis.FailingAlarms, late map[string]time.Duration, messages map[string]diagnosis.Messages) {
+	failing, late, messages = map[string]diagnosis.FailingAlarms{}, map[string]time.Duration{}, map[string]diagnosis.Messages{}
+	for topic, r := range n.schedulerReports() {
+		if topic.Kind == durablekeys.KindAlarm && r.Failing > 0 {
+			failing[topic.Group] = failingAlarmsOf(r)
+		}
+		if topic.Kind == durablekeys.KindAlarm && r.Late > 0 {
+			late[topic.Group] = r.Late
+		}
+		if topic.Kind == durablekeys.KindMessage && (r.Failing > 0 || r.Delay > 0) {
+			messages[topic.Group] = messagesOf(r)
+		}
+	}
+	return failing, late, messages
+}
+
+func failingAlarmsOf(r scheduler.Report) diagnosis.FailingAlarms {
+	failing := diagnosis.FailingAlarms{Count: r.Failing, TimedOut: r.TimedOut, Moved: r.Moved}
+	for _, example := range r.Examples {
+		failing.Keys = append(failing.Keys, []byte(example.Key))
+		if failing.Since.IsZero() || example.Due.Before(failing.Since) {
+			failing.Since = example.Due
+		}
+	}
+	return failing
+}
+
+func messagesOf(r scheduler.Report) diagnosis.Messages {
+	m := diagnosis.Messages{Failing: r.Failing, Delay: r.Delay, IsAtLimit: r.Late > 0}
+	for _, f := range r.Examples {
+		m.Examples = append(m.Examples, diagnosis.FailingMessage{
+			From: []byte(f.Key), ToGroup: f.ToGroup, To: []byte(f.To), Due: f.Due, Failures: f.Count, Error: f.Error, NextTry: f.NextTry,
+		})
+	}
+	return m
+}
+
+// turnCollector exports the turns that a node runs, and the alarms and messages that it delivers.
+type turnCollector struct {
+	scheduler *scheduler.Scheduler
+	runner    *turns.Runner
+}
+
+var (
+	turnsTotal = prometheus.NewDesc("paceline_turns_total",
+		"Turns that this node has run, by kind (request, message, alarm, task, result, open, frame or close) and result: committed, read, replayed from a receipt, or failed. A task that gives up with an error is committed.",
+		[]string{"group", "kind", "result"}, nil)
+	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
+	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
+	turnsParked   = prometheus.NewDesc("paceline_turns_parked",
+		"Alarms, messages, results and closing turns that have crashed their owners, and wait at this node for the next version or a retry, up to 1,000 of each kind.",
+		[]string{"group", "kind"}, nil)
+
+	alarmDeliveries = prometheus.NewDesc("paceline_alarm_deliveries_total",
+		"Alarms of durable keys that this node has sent to their owners, by result: delivered or failed.", []string{"group", "result"}, nil)
+	alarmsInFlight = prometheus.NewDesc("paceline_alarms_in_flight", "Alarms that this node is delivering.", []string{"group"}, nil)
+	alarmsFailing  = prometheus.NewDesc("paceline_alarms_failing", "Alarms that keep failing at this node, up to 1,000.", []string{"group"}, nil)
+	alarmDelay     = prometheus.NewDesc("paceline_alarm_delay_seconds", "For how long the oldest alarm has been due that this node has not sent yet.", []string{"group"}, nil)
+
+	messagesDelivered = prometheus.NewDesc("paceline_messages_delivered_total", "Messages between durable keys that this node has delivered.", []string{"group"}, nil)
+	messagesFailed    = prometheus.NewDesc("paceline_messages_failed_total", "Deliveries of messages that have failed at this node, and are retried.", []string{"group"}, nil)
+	messagesFailing   = prometheus.NewDesc("paceline_messages_failing",
+		"Messages that keep failing at this node, up to 1,000. Each holds up the later ones between its two keys.", []string{"group"}, nil)
+	messagesDuePairs = prometheus.NewDesc("paceline_messages_due_pairs",
+		"Pairs of keys whose messages this node is delivering, or has queued for their receivers.", []string{"group"}, nil)
+	messagesDelay = prometheus.NewDesc("paceline_messages_delay_seconds",
+		"For how long the oldest message has been due that this node has not delivered yet, leaving out those that fail.", []string{"group"}, nil)
+)
+
+// parkableKinds leaves out tasks, which end with their last attempt.
+var parkableKinds = []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindResult, durablekeys.KindClose}
+
+// Describe implements [prometheus.Collector].
+func (turnCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		turnsTotal, turnsWaiting, turnsDeferred, turnsParked, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
+		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
+		tasksRunning, tasksFailing, tasksDelay, closingsFailing,
+	} {
+		out <- d
+	}
+}
+
+// Collect implements [prometheus.Collector].
+func (c turnCollector) Collect(out chan<- prometheus.Metric) {
+	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
+	}
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	}
+
+	for count, n := range c.runner.Counts() {
+		counter(turnsTotal, n, count.Group, count.Kind, count.Result)
+	}
+
+	waiting := map[string]int{}
+	for topic, r := range c.scheduler.Reports() {
+		waiting[topic.Group] += r.Waiting
+		if slices.Contains(parkableKinds, topic.Kind) {
+			gauge(turnsParked, float64(r.Parked), topic.Group, topic.Kind)
+		}
+
+		switch topic.Kind {
+		case durablekeys.KindAlarm:
+			counter(alarmDeliveries, r.Delivered, topic.Group, "delivered")
+			counter(alarmDeliveries, r.Failed, topic.Group, "failed")
+			gauge(alarmsInFlight, float64(r.Running), topic.Group)
+			gauge(alarmsFailing, float64(r.Failing), topic.Group)
+			gauge(alarmDelay, r.Delay.Seconds(), topic.Group)
+		case durablekeys.KindMessage:
+			counter(messagesDelivered, r.Delivered, topic.Group)
+			counter(messagesFailed, r.Failed, topic.Group)
+			gauge(messagesFailing, float64(r.Failing), topic.Group)
+			gauge(messagesDuePairs, float64(r.Jobs), topic.Group)
+			gauge(messagesDelay, r.Delay.Seconds(), topic.Group)
+		case durablekeys.KindTask:
+			gauge(tasksRunning, float64(r.Running), topic.Group)
+			fallthrough
+		case durablekeys.KindResult:
+			gauge(tasksFailing, float64(r.Failing), topic.Group, topic.Kind)
+			gauge(tasksDelay, r.Delay.Seconds(), topic.Group, topic.Kind)
+		case durablekeys.KindClose:
+			gauge(closingsFailing, float64(r.Failing), topic.Group)
+		}
+	}
+	for group, n := range waiting {
+		gauge(turnsWaiting, float64(n), group)
+	}
+	for group, n := range c.runner.Waiters() {
+		gauge(turnsDeferred, float64(n), group)
+	}
+}

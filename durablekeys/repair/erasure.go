@@ -1,0 +1,59 @@
+package repair
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// checkErasable refuses an erasure that could not be recorded, so that nothing is deleted in vain.
+func (b batch) checkErasable() error {
+	st := b.Cluster.State()
+	if st.Level() < fsm.LevelDefaults { // a leader of 0.8.0 does not know the action
+		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but recording an erasure needs level %d", st.Level(), fsm.LevelDefaults).
+			WithHint("finish the upgrade, or use the action delete")
+	}
+	return st.CheckErasable(b.group, b.keyspace)
+}
+
+// recordErasures adds the keys that a batch has erased to the cluster's record. They are deleted already, so it goes on
+// after its client has left.
+func (b batch) recordErasures(ctx context.Context, repairs []durablekeys.Repair, isErased []bool) error {
+	if !slices.Contains(isErased, true) {
+		return nil
+	}
+
+	var keys []string
+	for n, r := range repairs {
+		if isErased[n] {
+			keys = append(keys, r.Key)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
+	defer cancel()
+	if err := b.proposeRecord(ctx, keys); err != nil {
+		return fsm.Errorf(fsm.UnknownOutcome, "", "", "the key was deleted, but its erasure may not be recorded, so a restore could bring it back: %s", durablekeys.MessageOf(err)).
+			WithHint("repeat the change")
+	}
+	return nil
+}
+
+func (b batch) proposeRecord(ctx context.Context, keys []string) error {
+	if hasSecret := b.Cluster.State().ErasureHash(b.group, keys[0]) != ""; !hasSecret {
+		if _, err := b.Cluster.Propose(ctx, fsm.InitErasures{Secret: rand.Text()}); err != nil {
+			return err
+		}
+	}
+
+	st := b.Cluster.State() // another node's secret may have come first
+	record := fsm.RecordErasures{Group: b.group, Keyspace: b.keyspace}
+	for _, key := range keys {
+		record.Hashes = append(record.Hashes, st.ErasureHash(b.group, key))
+	}
+	_, err := b.Cluster.Propose(ctx, record)
+	return err
+}

@@ -1,0 +1,165 @@
+package turnhistory
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// A record is kept as bytes, because every turn writes one and few are ever read. So it is one allocation, in which the
+// garbage collector follows no pointer. The bytes never leave the process.
+
+const (
+	// A record lists at most maxNames values, and maxLinks each of messages, tasks and late responses.
+	maxNames, maxLinks = 16, 32
+	// maxError is how many characters it has of an error.
+	maxError = 300
+)
+
+// appendRecord appends the record of a turn, without its key and times. It takes nothing from a header, a body or a response.
+func appendRecord(b []byte, o *turns.Outcome) []byte {
+	result, status, failure := endingOf(o)
+	omitted := max(0, len(o.Changed)-maxNames)
+	for _, count := range []int{len(o.Effects.Send), len(o.Effects.Tasks), len(o.Effects.Respond)} {
+		omitted += max(0, count-maxLinks)
+	}
+
+	b = appendTexts(b, o.ID, o.Kind, o.TraceID, o.Cause.String(), result, failure, alarmOf(o))
+	b = appendNumbers(b, int64(o.Version), int64(status), int64(len(o.JSON)), int64(omitted))
+	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit))
+	b = appendChanges(b, o.Changed[:min(len(o.Changed), maxNames)])
+	b = appendResponses(b, o.Effects.Respond[:min(len(o.Effects.Respond), maxLinks)])
+	b = appendLinkToCause(b, o)
+	return appendStarted(b, o)
+}
+
+// readRecord reads what [appendRecord] has written.
+func readRecord(data []byte) (r durablekeys.TurnRecord) {
+	in := &replica.Reader{B: data}
+	text := func() string { return string(in.Bytes()) }
+	number := func() int { return int(in.Uint()) }
+	duration := func() time.Duration { return time.Duration(in.Uint()) }
+	link := func() durablekeys.TurnLink {
+		return durablekeys.TurnLink{Kind: text(), ID: text(), Group: text(), Key: []byte(text()), Name: text()}
+	}
+
+	r.ID, r.Kind, r.TraceID, r.Cause, r.Result, r.Error, r.Alarm = text(), text(), text(), text(), text(), text(), text()
+	r.Version, r.Status, r.Size, r.Omitted = number(), number(), number(), number()
+	r.InQueue, r.InProgram, r.InCommit = duration(), duration(), duration()
+
+	for range number() {
+		if name, size := text(), number(); size == 0 {
+			r.Deleted = append(r.Deleted, name)
+		} else {
+			r.Changed = append(r.Changed, name)
+		}
+	}
+	for range number() {
+		r.Responded = append(r.Responded, durablekeys.TurnResponse{To: text(), Status: number()})
+	}
+
+	if cause := link(); cause.Kind != "" {
+		r.CausedBy = &cause
+	}
+	for len(in.B) > 0 {
+		r.Started = append(r.Started, link())
+	}
+	return r
+}
+
+// endingOf returns a turn's result, status and error as its record has them.
+func endingOf(o *turns.Outcome) (result string, status int, failure string) {
+	switch {
+	case o.Result == durablekeys.TurnUnknown:
+		return o.Result, o.Status, shortError(o.Err)
+	case o.Err != nil:
+		return o.Result, 0, shortError(o.Err)
+	case o.GaveUp: // its error is the program's text, and may have a user's data
+		return durablekeys.TurnFailed, o.Status, "the task gave up"
+	case o.Effects.Defers: // no client gets its status
+		return durablekeys.TurnDeferred, 0, ""
+	}
+	return o.Result, o.Status, ""
+}
+
+func shortError(err error) string { return fmt.Sprintf("%.*s", maxError, durablekeys.MessageOf(err)) }
+
+func alarmOf(o *turns.Outcome) string {
+	switch {
+	case o.Effects.Alarm == nil:
+		return ""
+	case o.Effects.Alarm.Cancel:
+		return "cancelled"
+	}
+	return "set"
+}
+
+// appendChanges appends the names and sizes of values. A deleted one has the size 0.
+func appendChanges(b []byte, values []durablekeys.Value) []byte {
+	b = appendNumbers(b, int64(len(values)))
+	for _, v := range values {
+		b = appendNumbers(appendTexts(b, turnjson.Abbreviate(v.Name)), int64(len(v.JSON)))
+	}
+	return b
+}
+
+func appendResponses(b []byte, list []durablekeys.LateResponse) []byte {
+	b = appendNumbers(b, int64(len(list)))
+	for _, late := range list {
+		b = appendNumbers(appendTexts(b, turnjson.Abbreviate(late.To)), int64(turnjson.StatusOf(late.Response)))
+	}
+	return b
+}
+
+// appendLinkToCause appends a link, which is empty for a request, an opening or an alarm.
+func appendLinkToCause(b []byte, o *turns.Outcome) []byte {
+	switch c := &o.Cause; o.Kind {
+	case durablekeys.KindMessage:
+		return link{kind: durablekeys.KindMessage, id: o.ID, group: c.FromGroup, key: c.From}.appendTo(b)
+	case durablekeys.KindTask:
+		return link{kind: durablekeys.KindTask, id: o.ID}.appendTo(b)
+	case durablekeys.KindResult:
+		return link{kind: durablekeys.KindTask, id: c.Task}.appendTo(b)
+	case durablekeys.KindFrame, durablekeys.KindClose:
+		return link{kind: durablekeys.LinkListener, id: c.Listener}.appendTo(b)
+	}
+	return link{}.appendTo(b)
+}
+
+func appendStarted(b []byte, o *turns.Outcome) []byte {
+	send, tasks := o.Effects.Send, o.Effects.Tasks
+	for _, m := range send[:min(len(send), maxLinks)] {
+		b = link{kind: durablekeys.KindMessage, id: m.ID, group: m.Group, key: m.To}.appendTo(b)
+	}
+	for _, t := range tasks[:min(len(tasks), maxLinks)] {
+		b = link{kind: durablekeys.KindTask, id: t.ID, name: t.Name}.appendTo(b)
+	}
+	if o.Effects.Accepts { // a listener has the ID of its opening turn
+		b = link{kind: durablekeys.LinkListener, id: o.ID}.appendTo(b)
+	}
+	return b
+}
+
+// link is a [durablekeys.TurnLink] whose key need not be copied.
+type link struct{ kind, id, group, key, name string }
+
+func (l link) appendTo(b []byte) []byte { return appendTexts(b, l.kind, l.id, l.group, l.key, l.name) }
+
+func appendTexts(b []byte, texts ...string) []byte {
+	for _, text := range texts {
+		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
+	}
+	return b
+}
+
+func appendNumbers(b []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}

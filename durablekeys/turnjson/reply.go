@@ -1,0 +1,330 @@
+package turnjson
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/valuejson"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Reply is what a program has replied to a turn.
+type Reply struct {
+	entries.Effects
+	// Read, unless it is nil, asks for more values. Nothing else is set then.
+	Read   *durablekeys.Query
+	Status int
+	// Response is the whole response in HTTP/1.1, or an [entries.Deferral].
+	Response []byte
+	// Result is JSON. It and Error end a task.
+	Result []byte
+	Error  string
+	// body is that of the response.
+	body durablekeys.Frame
+}
+
+// The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
+var (
+	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
+	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
+	readMembers    = []string{"names", "prefix", "after", "limit"}
+	// anyJSON are the members whose values are the program's own.
+	anyJSON = []string{"body", "result", "attachment"}
+)
+
+// object has the JSON of an object's members by name. It lacks those that are not set.
+type object map[string][]byte
+
+// parseObject splits valid JSON. Like encoding/json, it ignores the case of names.
+func parseObject(what string, text []byte, allowed []string) (object, error) {
+	if isUnset(text) {
+		return nil, nil
+	}
+	if text[0] != '{' {
+		return nil, fmt.Errorf("%s must be an object", what)
+	}
+
+	o := object{}
+	for quoted, value := range valuejson.Members(text) {
+		name := valuejson.Unquote(quoted)
+		n := slices.IndexFunc(allowed, func(known string) bool { return strings.EqualFold(known, name) })
+		switch {
+		case n < 0:
+			return nil, fmt.Errorf("%s has the unknown field %.40q; it may have %s", what, name, strings.Join(allowed, ", "))
+		case o[allowed[n]] != nil:
+			return nil, fmt.Errorf("%s has the field %s twice", what, allowed[n])
+		case !isUnset(value), slices.Contains(anyJSON, allowed[n]) && !valuejson.IsNull(value): // an empty list is a body like any other
+			o[allowed[n]] = value
+		}
+	}
+	return o, nil
+}
+
+// isUnset reports whether valid JSON is what typed languages and PHP write for a field without a value.
+func isUnset(value []byte) bool { return valuejson.IsNull(value) || valuejson.IsEmptyArray(value) }
+
+// text returns a member that is a string, or "" if it is not set.
+func (o object) text(name string) (string, error) {
+	value := o[name]
+	switch {
+	case value == nil:
+		return "", nil
+	case value[0] != '"':
+		return "", fmt.Errorf("%s must be a string", name)
+	case durablekeys.HasUnpairedSurrogate(value):
+		return "", fmt.Errorf("%s is not valid Unicode: it has an unpaired surrogate", name)
+	}
+	return valuejson.Unquote(value), nil
+}
+
+// bytes returns a member that is a string in base64.
+func (o object) bytes(name string) ([]byte, error) {
+	encoded, err := o.text(name)
+	if err != nil {
+		return nil, err
+	}
+
+	decoded, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return nil, fmt.Errorf("%s is not valid base64", name)
+	}
+	return decoded, nil
+}
+
+// integer returns a member that is a whole number from 0 to a limit, or 0 if it is not set.
+func (o object) integer(name string, most int) (int, error) {
+	if o[name] == nil {
+		return 0, nil
+	}
+
+	n, err := strconv.ParseFloat(string(o[name]), 64)
+	if err != nil || n < 0 || n > float64(most) || n != math.Trunc(n) {
+		return 0, fmt.Errorf("%s must be a whole number up to %d", name, most)
+	}
+	return int(n), nil
+}
+
+// ParseReply reads the body of a program's response to a turn. The result may point into it. A response's body may have
+// maxResponse bytes.
+func ParseReply(text []byte, maxResponse int) (*Reply, error) {
+	text = bytes.TrimSpace(withoutMark(text))
+	if string(text) != "[]" { // PHP's empty object
+		if err := valuejson.CheckObject(text); err != nil {
+			return nil, err
+		}
+	}
+	o, err := parseObject("it", text, replyMembers)
+	if err != nil {
+		return nil, err
+	}
+
+	r := &Reply{}
+	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readQuery(o, text)); err != nil {
+		return nil, err
+	}
+	hasResponse, err := r.readResponse(o, maxResponse)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.readLate(o, hasResponse); err != nil {
+		return nil, err
+	}
+
+	if r.Read != nil && (hasResponse || !r.IsEmpty()) {
+		return nil, errors.New("it has read together with other fields, which would be lost: the turn runs again after a read")
+	}
+	return r, nil
+}
+
+func (r *Reply) readValues(o object) error {
+	if o["values"] == nil {
+		return nil
+	}
+
+	values, err := valuejson.AppendValues(nil, o["values"])
+	if err != nil {
+		return err
+	}
+	if err := valuejson.SortValues(values); err != nil {
+		return err
+	}
+
+	r.Values = valuejson.CopyValues(values)
+	return r.Check()
+}
+
+func (r *Reply) readAlarm(o object) (err error) {
+	if string(o["alarm"]) != `""` {
+		if r.Alarm, err = valuejson.ParseAlarm(o["alarm"]); err != nil {
+			return err
+		}
+	}
+
+	switch cancels := string(o["cancelAlarm"]); {
+	case cancels == "" || cancels == "false":
+	case cancels != "true":
+		return errors.New("cancelAlarm must be true or false")
+	case r.Alarm != nil:
+		return errors.New("it has both alarm and cancelAlarm")
+	default:
+		r.Alarm = &durablekeys.AlarmChange{Cancel: true}
+	}
+	return nil
+}
+
+func (r *Reply) readMessages(o object) error {
+	if o["send"] == nil {
+		return nil
+	}
+	if o["send"][0] != '[' {
+		return errors.New("send must be a list of messages")
+	}
+
+	bytes := 0
+	for item := range valuejson.Items(o["send"]) {
+		m, err := parseMessage(item)
+		if err != nil {
+			return fmt.Errorf("in message %d, %w", len(r.Send)+1, err)
+		}
+
+		r.Send = append(r.Send, m)
+		bytes += len(m.JSON)
+		if len(r.Send) > durablekeys.MaxSend || bytes > durablekeys.MaxRead {
+			return fmt.Errorf("it sends more than %d messages or %d bytes", durablekeys.MaxSend, durablekeys.MaxRead)
+		}
+	}
+	return nil
+}
+
+func parseMessage(text []byte) (m durablekeys.Message, err error) {
+	o, err := parseObject("the message", text, messageMembers)
+	if err != nil {
+		return m, err
+	}
+
+	if m.To, err = receiverOf(o); err != nil {
+		return m, err
+	}
+
+	if m.Group, err = o.text("group"); err != nil {
+		return m, err
+	}
+	if m.Group != "" && !fsm.ValidName(m.Group) {
+		return m, errors.New("group must be the name of a group")
+	}
+
+	m.JSON = o["body"]
+	if m.JSON == nil {
+		m.JSON = []byte("null")
+	}
+	if len(m.JSON) > durablekeys.MaxMessage {
+		return m, fmt.Errorf("the body has %d bytes; at most %d are allowed", len(m.JSON), durablekeys.MaxMessage)
+	}
+	return m, readDue(&m, o)
+}
+
+func receiverOf(o object) (string, error) {
+	to, textErr := o.text("to")
+	raw, bytesErr := o.bytes("toBase64")
+	if err := cmp.Or(textErr, bytesErr); err != nil {
+		return "", err
+	}
+
+	to = cmp.Or(string(raw), to)
+	if durablekeys.CheckKey(to) != nil {
+		return "", fmt.Errorf("to must be a key of 1 to %d bytes", durablekeys.MaxKey)
+	}
+	return to, nil
+}
+
+func readDue(m *durablekeys.Message, o object) error {
+	delay, delayErr := valuejson.ParseAlarm(o["delay"])
+	if delayErr != nil || (o["delay"] != nil && o["delay"][0] == '"') {
+		return errors.New("delay must be a number of seconds, up to ten years")
+	}
+	if delay != nil {
+		m.Delay = delay.Delay
+	}
+	if o["at"] == nil || string(o["at"]) == `""` {
+		return nil
+	}
+
+	at, err := valuejson.ParseAlarm(o["at"])
+	switch {
+	case err != nil || o["at"][0] != '"':
+		return errors.New("at must be a time with a zone, such as 2027-01-03T10:00:00Z")
+	case at == nil: // the zero time
+	case m.Delay != 0:
+		return errors.New("there is both a delay and a time")
+	default:
+		m.At = at.At
+	}
+	return nil
+}
+
+// noName is a prefix that selects nothing, because names are UTF-8.
+const noName = "\xff"
+
+// readQuery reads the member read of a reply, whose whole JSON is text.
+func (r *Reply) readQuery(reply object, text []byte) error {
+	if reply["read"] == nil {
+		return nil
+	}
+	o, err := parseObject("read", reply["read"], readMembers)
+	if err != nil {
+		return err
+	}
+
+	var q durablekeys.Query
+	var prefixErr, afterErr, limitErr error
+	q.Prefix, prefixErr = o.text("prefix")
+	q.After, afterErr = o.text("after")
+	q.Limit, limitErr = o.integer("limit", durablekeys.MaxReadValues)
+	if err := cmp.Or(prefixErr, afterErr, limitErr); err != nil {
+		return fmt.Errorf("in read, %w", err)
+	}
+
+	if o["names"] != nil && json.Unmarshal(o["names"], &q.Names) != nil {
+		return errors.New("in read, names must be a list of strings")
+	}
+	isRange := q.Prefix != "" || q.After != "" || q.Limit != 0
+	if len(q.Names) > 0 && isRange {
+		return errors.New("read cannot combine names with prefix, after or limit")
+	}
+
+	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list
+	// or prefix. It has computed that, and expects another run.
+	if len(q.Names) == 0 && !isRange {
+		switch only := onlyMember(onlyMember(text)); {
+		case string(only) == `""`:
+		case only != nil && valuejson.IsEmptyArray(only):
+			q.Prefix = noName
+		default:
+			return nil
+		}
+	}
+
+	r.Read = &q
+	return entries.CheckQuery(q)
+}
+
+// onlyMember returns the value of a JSON object's member; nil unless it has exactly one.
+func onlyMember(text []byte) (only []byte) {
+	for _, value := range valuejson.Members(text) {
+		if only != nil {
+			return nil
+		}
+		only = value
+	}
+	return only
+}

@@ -1,0 +1,18 @@
+package turns
+
+import (
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/scheduler"
+)
+
+// Kinds returns the kinds of scheduled work that reach a key's owner. DESIGN.md says how to add one.
+func (r *Runner) Kinds() []scheduler.Kind {
+	return []scheduler.Kind{
+		{Name: durablekeys.KindAlarm, First: entries.FirstAlarm, Deliver: r.deliverAlarm},
+		{Name: durablekeys.KindMessage, First: entries.FirstPair, Deliver: r.deliverMessages},
+		{Name: durablekeys.KindTask, First: entries.FirstTask, IsTask: true, Deliver: r.deliverTask},
+		{Name: durablekeys.KindResult, First: entries.FirstResult, Deliver: r.deliverResult},
+		{Name: durablekeys.KindClose, First: entries.FirstClosing, Deliver: r.deliverClosing},
+	}
+}

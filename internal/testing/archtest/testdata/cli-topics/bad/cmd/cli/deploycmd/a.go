@@ -1,0 +1,3 @@
+package deploycmd
+
+import _ "github.com/pacelinehq/paceline/cmd/cli/rolloutcmd"

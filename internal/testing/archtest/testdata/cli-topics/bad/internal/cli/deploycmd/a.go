@@ -1,3 +1,0 @@
-package deploycmd
-
-import _ "github.com/pacelinehq/paceline/internal/cli/rolloutcmd"

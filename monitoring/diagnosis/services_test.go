@@ -1,0 +1,68 @@
+package diagnosis_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+)
+
+func TestMaintenanceIsAWarning(t *testing.T) {
+	c := newCluster(t)
+	c.Must(fsm.StartMaintenance{Group: "web"})
+	c.expect("group_in_maintenance web")
+
+	c.Must(fsm.EndMaintenance{Group: "web"})
+	c.expect()
+}
+
+func TestInternalServiceWithoutAPrivateNode(t *testing.T) {
+	c := newCluster(t)
+	c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{Unplaced: 1} }
+	report := func(name string, isPrivate bool) {
+		c.Node(fsm.Node{Name: name, Traffic: name + ":7780", PrivateInstances: &isPrivate})
+	}
+
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	report("n1", false)
+	report("n2", false)
+	c.expect() // n3 has not reported yet
+
+	report("n3", false)
+	c.Must(fsm.SetDesired{Group: "db", To: 1})
+	c.pass(time.Minute)
+	c.expect("no_private_node db")
+
+	report("n3", true)
+	c.expect("no_capacity db")
+}
+
+func TestLinkToAMissingService(t *testing.T) {
+	c := newCluster(t)
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "app", Driver: "process", Command: fsm.SampleCommand, Links: []fsm.Link{{Group: "db"}}}},
+		fsm.PutGroup{Group: fsm.Group{Name: "app", Template: "app"}})
+	c.expect()
+
+	db, _ := c.State().Groups.Get("db")
+	db.Service = nil // which every command refuses; nobody else reads this state
+	c.expectHint("link_missing", "deploy db with --internal")
+}
+
+func TestMissingReportsOfNodesWithoutTheSharedListener(t *testing.T) {
+	c := newCluster(t)
+	c.Node(fsm.Node{Name: "n2", HTTPS: "n2:443"})
+	c.Node(fsm.Node{Name: "n3"})
+	delete(c.in.Reports, "n2")
+	delete(c.in.Reports, "n3")
+	if got := c.diagnose().Unreported; !slices.Equal(got, []string{"n2"}) {
+		t.Errorf("without an internal service, unreported are %q", got)
+	}
+
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	if got := c.diagnose().Unreported; !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("with an internal service, unreported are %q", got)
+	}
+}
