@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 )
 
 // adoptAfter damages the volume of a running instance, and adopts it.
-func (w *world) adoptAfter(damage func(volume.Identity)) volume.Identity {
+func (w *world) adoptAfter(damage func(volumes.Identity)) volumes.Identity {
 	w.launch("i1")
 	_, id := w.volume()
 	must(w.t, os.WriteFile(rowsOf(w.store, id), []byte("1"), 0o600))
@@ -28,14 +28,14 @@ func (w *world) adoptAfter(damage func(volume.Identity)) volume.Identity {
 	return id
 }
 
-func (w *world) removeMarker(id volume.Identity) { must(w.t, os.Remove(markerOf(w.store, id))) }
+func (w *world) removeMarker(id volumes.Identity) { must(w.t, os.Remove(markerOf(w.store, id))) }
 
-func (w *world) removeRows(id volume.Identity) { must(w.t, os.Remove(rowsOf(w.store, id))) }
+func (w *world) removeRows(id volumes.Identity) { must(w.t, os.Remove(rowsOf(w.store, id))) }
 
 func TestAnAdoptionDoesNotHideAUser(t *testing.T) {
-	for _, damage := range []func(*world, volume.Identity){(*world).removeMarker, (*world).removeRows} {
+	for _, damage := range []func(*world, volumes.Identity){(*world).removeMarker, (*world).removeRows} {
 		inWorld(t, func(t *testing.T, w *world) {
-			w.adoptAfter(func(id volume.Identity) { damage(w, id) })
+			w.adoptAfter(func(id volumes.Identity) { damage(w, id) })
 
 			_, err := w.manager.LockIdle(t.Context(), "db")
 			wantError(t, err, "i1 still uses the volume")
@@ -58,7 +58,7 @@ func TestANodeReportsWhenADirectoryWasAdopted(t *testing.T) {
 
 func TestAnAdoptionForgetsADisabledDriver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.adoptAfter(func(volume.Identity) {
+		w.adoptAfter(func(volumes.Identity) {
 			w.drivers = []driver.Driver{fake.New("docker", fake.Hooks{})}
 			w.restart()
 		})
@@ -74,7 +74,7 @@ func TestADirectoryThatIsSwappedAfterAnAdoptionIsMissing(t *testing.T) {
 			must(t, os.WriteFile(markerOf(w.store, id), []byte(`{"format":1,"group":"shop","state":"active"}`), 0o600))
 			if restarts {
 				w.incarnation++
-				w.store = volume.NewStore(w.store.Root())
+				w.store = volumes.NewStore(w.store.Root())
 				w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: w.incarnation, Drivers: []string{"process"}}})
 			}
 			w.start()

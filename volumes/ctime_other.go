@@ -1,6 +1,6 @@
 //go:build !linux
 
-package volume
+package volumes
 
 import (
 	"io/fs"

@@ -1,6 +1,6 @@
 //go:build linux
 
-package volume_test
+package volumes_test
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"os"
@@ -18,7 +18,7 @@ func (w *world) reboot(meanwhile func()) {
 	meanwhile()
 
 	w.incarnation++
-	w.store = volume.NewStore(w.store.Root())
+	w.store = volumes.NewStore(w.store.Root())
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: w.incarnation, Drivers: []string{"process"}}})
 	w.start()
 	w.pass(time.Minute)
@@ -112,9 +112,9 @@ func TestALostCopyDoesNotKeepTheHoldFile(t *testing.T) {
 }
 
 func TestAHoldCoversCompletedMovesButNoLaterDirectory(t *testing.T) {
-	s := volume.NewStore(filepath.Join(t.TempDir(), "volumes"))
-	receive := func(generation int64) volume.Identity {
-		id := volume.Identity{Group: "db", Name: "data", ID: "00000000000000aa", Generation: generation}
+	s := volumes.NewStore(filepath.Join(t.TempDir(), "volumes"))
+	receive := func(generation int64) volumes.Identity {
+		id := volumes.Identity{Group: "db", Name: "data", ID: "00000000000000aa", Generation: generation}
 		_, err := s.Receive(id)
 		must(t, err)
 		must(t, s.MarkComplete(id, 1))

@@ -1,6 +1,6 @@
-// Package volume keeps the volumes of one node: the [Store] has their directories, and the [Manager]
+// Package volumes keeps the volumes of one node: the [Store] has their directories, and the [Manager]
 // makes those follow the replicated state and decides who may use them. See DESIGN.md.
-package volume
+package volumes
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"os"
@@ -101,7 +101,7 @@ func TestOnlyATrustedStateDeletesAndOnlyWhatIsUnused(t *testing.T) {
 }
 
 // switchTo commits a whole move. before runs when the copy would be made.
-func (w *world) switchTo(node string, before func(target volume.Identity)) {
+func (w *world) switchTo(node string, before func(target volumes.Identity)) {
 	w.Must(fsm.MoveVolumes{Group: "db", To: node})
 	vs, target := w.volume()
 	target.Generation = vs.Move.Generation
@@ -120,10 +120,10 @@ func TestASwitchRetiresTheSourceAndActivatesTheTarget(t *testing.T) {
 		w.end("i1")
 		_, first := w.volume()
 
-		w.switchTo("n2", func(volume.Identity) {})
+		w.switchTo("n2", func(volumes.Identity) {})
 		wantError(t, w.store.Check(first), "is retired")
 
-		w.switchTo("n1", func(target volume.Identity) {
+		w.switchTo("n1", func(target volumes.Identity) {
 			_, err := w.store.Receive(target)
 			must(t, err)
 			must(t, w.store.MarkComplete(target, 1))

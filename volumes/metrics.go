@@ -1,4 +1,4 @@
-package volume
+package volumes
 
 import "github.com/prometheus/client_golang/prometheus"
 

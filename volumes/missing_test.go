@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"errors"
@@ -12,12 +12,12 @@ import (
 	"github.com/pacelinehq/paceline/volumes"
 )
 
-func (w *world) writeRows(id volume.Identity) {
+func (w *world) writeRows(id volumes.Identity) {
 	must(w.t, os.WriteFile(rowsOf(w.store, id), []byte("1"), 0o600))
 }
 
 // runWithRows starts instance i1, and lets the node see a file in its volume.
-func (w *world) runWithRows() volume.Identity {
+func (w *world) runWithRows() volumes.Identity {
 	w.launch("i1")
 	_, id := w.volume()
 	w.writeRows(id)
@@ -35,7 +35,7 @@ func TestAnInstanceDoesNotRepairItsEmptiedVolume(t *testing.T) {
 		w.wantVolume(fsm.VolumeMissing, "a running instance may hold the only copy")
 
 		w.end("i1")
-		w.store = volume.NewStore(w.store.Root())
+		w.store = volumes.NewStore(w.store.Root())
 		w.restart()
 		w.sweep()
 		w.wantVolume(fsm.VolumeMissing, "emptied while in use")

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"context"
@@ -94,7 +94,7 @@ func TestAPauseEnds(t *testing.T) {
 					if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 						t.Errorf("got %v, want %q", err, c.says)
 					}
-					if errors.Is(err, volume.ErrPauseExpired) != (name == "at its limit") {
+					if errors.Is(err, volumes.ErrPauseExpired) != (name == "at its limit") {
 						t.Errorf("wrong kind: %v", err)
 					}
 				}

@@ -1,4 +1,4 @@
-package volume
+package volumes
 
 // retireIfIdle retires a copy once nothing uses it: an instance that saves on its stop signal needs its directory to
 // the end. Otherwise a later pass tries again.

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"os"
@@ -11,7 +11,7 @@ import (
 )
 
 // serveWithBackupCommands launches an instance of a version that can load a dump, and returns its directory.
-func (w *world) serveWithBackupCommands(id string) volume.Identity {
+func (w *world) serveWithBackupCommands(id string) volumes.Identity {
 	dumped := template("1")
 	dumped.Template.Backup = &fsm.BackupCommands{Dump: []string{"/dump"}, Restore: []string{"/load"}}
 	w.Must(dumped, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MinSize: 1, MaxSize: 1, Desired: 1}})
@@ -64,7 +64,7 @@ func TestACopyOfADisabledDriverIsRetired(t *testing.T) {
 }
 
 // replaceByRestore returns the retired directory of a volume with rows, whose group awaits a dump.
-func (w *world) replaceByRestore() volume.Identity {
+func (w *world) replaceByRestore() volumes.Identity {
 	old := w.serveWithBackupCommands("i1")
 	must(w.t, os.WriteFile(rowsOf(w.store, old), []byte("1"), 0o600))
 

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package volume
+package volumes
 
 import "io/fs"
 

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"os"
@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var data = volume.Identity{Group: "db", Name: "data", ID: "0123456789abcdef", Generation: 1}
+var data = volumes.Identity{Group: "db", Name: "data", ID: "0123456789abcdef", Generation: 1}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -35,15 +35,15 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func markerOf(s *volume.Store, id volume.Identity) string {
+func markerOf(s *volumes.Store, id volumes.Identity) string {
 	return filepath.Join(filepath.Dir(s.DataDir(id)), "volume.json")
 }
 
-func rowsOf(s *volume.Store, id volume.Identity) string { return filepath.Join(s.DataDir(id), "rows") }
+func rowsOf(s *volumes.Store, id volumes.Identity) string { return filepath.Join(s.DataDir(id), "rows") }
 
 // usedStore returns a store whose volume has been seen with a file.
-func usedStore(t *testing.T) *volume.Store {
-	s := volume.NewStore(filepath.Join(t.TempDir(), "volumes"))
+func usedStore(t *testing.T) *volumes.Store {
+	s := volumes.NewStore(filepath.Join(t.TempDir(), "volumes"))
 	must(t, s.Create(data))
 	must(t, s.Check(data))
 	must(t, os.WriteFile(rowsOf(s, data), []byte("1"), 0o600))
@@ -52,24 +52,24 @@ func usedStore(t *testing.T) *volume.Store {
 }
 
 func TestADamagedDirectoryIsNeverUsed(t *testing.T) {
-	withMarker := func(text string) func(*volume.Store) error {
-		return func(s *volume.Store) error { return os.WriteFile(markerOf(s, data), []byte(text), 0o600) }
+	withMarker := func(text string) func(*volumes.Store) error {
+		return func(s *volumes.Store) error { return os.WriteFile(markerOf(s, data), []byte(text), 0o600) }
 	}
 
 	for name, c := range map[string]struct {
-		damage      func(*volume.Store) error
+		damage      func(*volumes.Store) error
 		says        string
 		isAdoptable bool
 	}{
-		"gone":      {func(s *volume.Store) error { return os.RemoveAll(s.Root()) }, "does not exist", false},
-		"no data":   {func(s *volume.Store) error { return os.RemoveAll(s.DataDir(data)) }, "data does not exist", false},
-		"emptied":   {func(s *volume.Store) error { return os.Remove(rowsOf(s, data)) }, "is empty now", true},
-		"unmarked":  {func(s *volume.Store) error { return os.Remove(markerOf(s, data)) }, "no valid volume.json", true},
+		"gone":      {func(s *volumes.Store) error { return os.RemoveAll(s.Root()) }, "does not exist", false},
+		"no data":   {func(s *volumes.Store) error { return os.RemoveAll(s.DataDir(data)) }, "data does not exist", false},
+		"emptied":   {func(s *volumes.Store) error { return os.Remove(rowsOf(s, data)) }, "is empty now", true},
+		"unmarked":  {func(s *volumes.Store) error { return os.Remove(markerOf(s, data)) }, "no valid volume.json", true},
 		"truncated": {withMarker(`{"format":1,`), "no valid volume.json", true},
 		"foreign":   {withMarker(`{"format":1,"group":"shop","state":"active"}`), "another volume", true},
 		"newer":     {withMarker(`{"format":2}`), "newer release", false},
-		"retired":   {func(s *volume.Store) error { return s.Retire(data) }, "is retired", true},
-		"new disk": {func(s *volume.Store) error {
+		"retired":   {func(s *volumes.Store) error { return s.Retire(data) }, "is retired", true},
+		"new disk": {func(s *volumes.Store) error {
 			must(t, os.Remove(rowsOf(s, data)))
 			return os.Mkdir(filepath.Join(s.DataDir(data), "lost+found"), 0o700)
 		}, "is empty now", true},
@@ -100,7 +100,7 @@ func TestAnAdoptionCountsOnce(t *testing.T) {
 }
 
 func TestOnlyACompleteCopyBecomesActive(t *testing.T) {
-	s := volume.NewStore(t.TempDir())
+	s := volumes.NewStore(t.TempDir())
 	receive := func() error {
 		_, err := s.Receive(data)
 		return err
@@ -128,8 +128,8 @@ func TestOnlyACompleteCopyBecomesActive(t *testing.T) {
 }
 
 func TestNoIdentityLeadsOutOfTheStore(t *testing.T) {
-	s := volume.NewStore(filepath.Join(t.TempDir(), "volumes"))
-	for _, id := range []volume.Identity{
+	s := volumes.NewStore(filepath.Join(t.TempDir(), "volumes"))
+	for _, id := range []volumes.Identity{
 		{Group: "../db", Name: "data", ID: data.ID, Generation: 1},
 		{Group: "db", Name: "a/b", ID: data.ID, Generation: 1},
 		{Group: "db", Name: "data", ID: "/../../etc", Generation: 1},

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import "testing"
 

@@ -1,4 +1,4 @@
-package volume_test
+package volumes_test
 
 import (
 	"cmp"
@@ -23,10 +23,10 @@ import (
 type world struct {
 	*fsmtest.Cluster
 	t       *testing.T
-	store   *volume.Store
+	store   *volumes.Store
 	driver  *faultyDriver
 	drivers []driver.Driver
-	manager *volume.Manager
+	manager *volumes.Manager
 	agent   *agent.Agent
 	stop    func()
 	// incarnation is that of the next process; the state has 1. elsewhere is what the other nodes have.
@@ -92,7 +92,7 @@ func inWorldAt(t *testing.T, level int, test func(*testing.T, *world)) {
 		})
 
 		w := &world{Cluster: fsmtest.New(), t: t, driver: d, drivers: []driver.Driver{d}, incarnation: 1}
-		w.store = volume.NewStore(filepath.Join(t.TempDir(), "volumes"))
+		w.store = volumes.NewStore(filepath.Join(t.TempDir(), "volumes"))
 		w.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: level})
 		w.Node(fsm.Node{Name: "n1"})
 		w.Must(template("1"), fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MaxSize: 1, Service: &fsm.Service{}}})
@@ -105,7 +105,7 @@ func inWorldAt(t *testing.T, level int, test func(*testing.T, *world)) {
 
 func (w *world) start() {
 	var a *agent.Agent
-	m := volume.NewManager(volume.Config{
+	m := volumes.NewManager(volumes.Config{
 		Node: "n1", Incarnation: w.incarnation, Cluster: w.Cluster, Store: w.store, Drivers: w.drivers,
 		Prefetch: func(ctx context.Context, group string, r fsm.Release) error { return a.Prefetch(ctx, group, r) },
 		Survey:   func(context.Context) []client.NodeVolumes { return []client.NodeVolumes{{Directories: w.elsewhere}} },
@@ -160,10 +160,10 @@ func (w *world) plantOrphan(id string, like string) {
 	must(w.t, err)
 }
 
-func (w *world) volume() (*fsm.VolumeSet, volume.Identity) {
+func (w *world) volume() (*fsm.VolumeSet, volumes.Identity) {
 	vs, v, err := w.State().LookupVolume("db", "data")
 	must(w.t, err)
-	return vs, volume.IdentityOf("db", v)
+	return vs, volumes.IdentityOf("db", v)
 }
 
 func (w *world) wantVolume(state fsm.VolumeState, reason string) {

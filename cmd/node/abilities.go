@@ -12,7 +12,7 @@ import (
 var (
 	_ driver.ExitConfirmer = (*docker.Driver)(nil)
 	_ driver.PortLister    = (*docker.Driver)(nil)
-	_ volume.Pauser        = (*docker.Driver)(nil)
+	_ volumes.Pauser        = (*docker.Driver)(nil)
 	_ conditions.Pinger    = (*docker.Driver)(nil)
 	_ bridgeFinder         = (*docker.Driver)(nil)
 	_ rootDirReporter      = (*docker.Driver)(nil)

@@ -60,7 +60,7 @@ func (n *Node) exposedKeys() (doors []string) {
 			return []string{"uploaded programs can read this node's keys, because they run as the node's user and Landlock is not enforced; " +
 				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline, or as root (" + permit.RootDropIn + ")"}
 		}
-		if confiner, canTell := each.(volume.Confiner); canTell && c.Docker.On && !confiner.Confines() {
+		if confiner, canTell := each.(volumes.Confiner); canTell && c.Docker.On && !confiner.Confines() {
 			doors = append(doors, "uploaded programs can read the files of containers that have their user, because Landlock is not enforced; "+
 				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline")
 		}

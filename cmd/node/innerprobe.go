@@ -8,5 +8,5 @@ import (
 // InitProbe is [agent.InitProbe], for the program, which does not know the parts of a node.
 func InitProbe() { agent.InitProbe() }
 
-// InitVolumeHelper is [volume.InitHelper], likewise.
-func InitVolumeHelper() { volume.InitHelper() }
+// InitVolumeHelper is [volumes.InitHelper], likewise.
+func InitVolumeHelper() { volumes.InitHelper() }

@@ -148,7 +148,7 @@ type Node struct {
 	cluster *cluster.Cluster
 	drivers []driver.Driver
 	agent   *agent.Agent
-	volumes *volume.Manager
+	volumes *volumes.Manager
 	mover   *volumemove.Mover
 	// volumeFiles carries the files of volumes to and from backups.
 	volumeFiles  *volumebackup.Service

@@ -16,7 +16,7 @@ func (n *Node) agentVolumes() agent.Volumes { return movableVolumes{n.volumes, n
 
 // movableVolumes has the agent's loop drive the mover as well, so that it needs none of its own.
 type movableVolumes struct {
-	*volume.Manager
+	*volumes.Manager
 	mover *volumemove.Mover
 }
 

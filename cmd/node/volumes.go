@@ -22,8 +22,8 @@ func (n *Node) volumesDir() string {
 
 // newVolumes makes the manager of this node's volumes, which the agent drives.
 func (n *Node) newVolumes() error {
-	cfg := volume.Config{
-		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: n.view(), Store: volume.NewStore(n.volumesDir()),
+	cfg := volumes.Config{
+		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: n.view(), Store: volumes.NewStore(n.volumesDir()),
 		Drivers: n.drivers, FreeBytes: freeBytesAt, NeedsHelpers: os.Geteuid() != 0 && docker.CanRunHelpers(), Logger: n.log,
 	}
 	cfg.Prefetch = func(ctx context.Context, group string, r fsm.Release) error {
@@ -34,7 +34,7 @@ func (n *Node) newVolumes() error {
 		return found
 	}
 
-	n.volumes = volume.NewManager(cfg)
+	n.volumes = volumes.NewManager(cfg)
 	n.remote.volumes.Serve(n.volumes.Volumes)
 	n.remote.volumes.ServeSync(n.volumes.Sync)
 	return n.reg.Register(n.volumes)

@@ -51,7 +51,7 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 		case current.ID != v.ID:
 			return 0, nil, errReplaced(vs.Title(v.Name))
 		default:
-			req.Volumes = append(req.Volumes, volume.IdentityOf(group, current))
+			req.Volumes = append(req.Volumes, volumes.IdentityOf(group, current))
 		}
 	}
 
@@ -65,7 +65,7 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 func (s *Service) RestoreFiles(ctx context.Context, r io.Reader, st *fsm.State, group string) (dropped string, err error) {
 	req := request{Restore: true, Group: group, Index: st.Index()}
 	for _, v := range st.AttachedVolumes(group).Attached() {
-		req.Volumes = append(req.Volumes, volume.IdentityOf(group, v))
+		req.Volumes = append(req.Volumes, volumes.IdentityOf(group, v))
 	}
 
 	res, err := s.ask(ctx, st, req, restorePatience, console.Streams{Stdin: r, Stdout: io.Discard})

@@ -30,7 +30,7 @@ func (j *job) checkState() (*fsm.State, error) {
 		switch v, _ := vs.Volume(id.Name); {
 		case v.ID != id.ID || vs == nil:
 			return nil, errReplaced(id.Title())
-		case volume.IdentityOf(j.Group, v) != id || vs.Node != cfg.Node:
+		case volumes.IdentityOf(j.Group, v) != id || vs.Node != cfg.Node:
 			return nil, fsm.Errorf(fsm.Conflict, "volume", id.Title(), "was moved meanwhile")
 		case v.State != fsm.VolumeReady:
 			return nil, fsm.Errorf(fsm.Conflict, "volume", id.Title(), "is %s: %s", v.State, v.Reason).WithHint("see: paceline volume get %s", id.Title())
@@ -66,7 +66,7 @@ func (j *job) check() error {
 	return nil
 }
 
-func (j *job) copier(st *fsm.State) volume.Copier {
+func (j *job) copier(st *fsm.State) volumes.Copier {
 	vs, _ := st.VolumeSets.Get(j.Group) // checkState has found it
 	return j.service.cfg.Volumes.CopierOf(vs)
 }
@@ -84,7 +84,7 @@ func (j *job) save(w io.Writer) (result, error) {
 		PauseLimit: limit, Pause: func(ctx context.Context) (func() error, error) { return j.pause(ctx, limit) },
 	})
 
-	if errors.Is(err, volume.ErrPauseExpired) {
+	if errors.Is(err, volumes.ErrPauseExpired) {
 		return result{}, fsm.Errorf(fsm.Conflict, "", "", "%v", err).WithHint(
 			"save a dump instead (--backup-dump and --backup-restore), or raise --backup-max-pause of group %s, which is %s", j.Group, limit)
 	}

@@ -23,13 +23,13 @@ type Cluster interface {
 	DialVolumeStream(ctx context.Context, node string) (net.Conn, error)
 }
 
-// Volumes is what a service needs of its node's [volume.Manager].
+// Volumes is what a service needs of its node's [volumes.Manager].
 type Volumes interface {
-	Store() *volume.Store
+	Store() *volumes.Store
 	Trusted() (*fsm.State, bool)
 	Pause(ctx context.Context, group string, limit time.Duration) (resume func() error, err error)
-	LockToFill(ctx context.Context, id volume.Identity) (unlock func(), err error)
-	CopierOf(vs *fsm.VolumeSet) volume.Copier
+	LockToFill(ctx context.Context, id volumes.Identity) (unlock func(), err error)
+	CopierOf(vs *fsm.VolumeSet) volumes.Copier
 }
 
 // Config is what a [Service] needs.
@@ -60,7 +60,7 @@ type request struct {
 	Group   string `json:"group"`
 	// Index is that of the state which has the volumes on the node.
 	Index   uint64            `json:"index"`
-	Volumes []volume.Identity `json:"volumes"`
+	Volumes []volumes.Identity `json:"volumes"`
 	// Versions may have written the files of a save. A restore starts the first of them.
 	Versions []fsm.Release `json:"versions,omitempty"`
 }

@@ -29,7 +29,7 @@ import (
 // world has the volume of group db on node n1, with one file, and asks for it from n2. It runs in virtual time.
 type world struct {
 	*fsmtest.Cluster
-	*volume.Manager
+	*volumes.Manager
 	t     *testing.T
 	asker *volumebackup.Service
 	serve func(net.Conn)
@@ -40,7 +40,7 @@ type world struct {
 func inWorld(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Cluster: fsmtest.New(), t: t, beforePause: func(context.Context) error { return nil }}
-		w.Manager = volume.NewManager(volume.Config{Node: "n1", Incarnation: 1, Cluster: w.Cluster, Store: volume.NewStore(t.TempDir())})
+		w.Manager = volumes.NewManager(volumes.Config{Node: "n1", Incarnation: 1, Cluster: w.Cluster, Store: volumes.NewStore(t.TempDir())})
 		defer w.Close()
 
 		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
@@ -86,8 +86,8 @@ func (w *world) Pause(ctx context.Context, group string, limit time.Duration) (f
 	return func() error { return nil }, w.beforePause(ctx)
 }
 
-func (w *world) current() volume.Identity {
-	return volume.IdentityOf("db", w.State().AttachedVolumes("db").Volumes[0])
+func (w *world) current() volumes.Identity {
+	return volumes.IdentityOf("db", w.State().AttachedVolumes("db").Volumes[0])
 }
 
 func (w *world) file() string { return filepath.Join(w.Store().DataDir(w.current()), "file") }
@@ -215,7 +215,7 @@ func TestAStalledDeployIsSaved(t *testing.T) {
 
 func TestAPauseThatIsTooShortRecommendsADump(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.beforePause = func(context.Context) error { return volume.ErrPauseExpired }
+		w.beforePause = func(context.Context) error { return volumes.ErrPauseExpired }
 		w.fails(w.save(io.Discard), "save a dump instead")
 	})
 }

@@ -80,7 +80,7 @@ type process struct {
 	kill     context.CancelFunc
 	ended    chan struct{}
 	handlers map[string]func(context.Context, []byte) ([]byte, error)
-	manager  *volume.Manager
+	manager  *volumes.Manager
 }
 
 func inWorld(t *testing.T, test func(w *world)) {
@@ -115,7 +115,7 @@ func (w *world) set() *fsm.VolumeSet {
 	return vs
 }
 
-func (w *world) store(node string) *volume.Store { return volume.NewStore(filepath.Join(w.dir, node)) }
+func (w *world) store(node string) *volumes.Store { return volumes.NewStore(filepath.Join(w.dir, node)) }
 
 func (w *world) node(name string) *process {
 	w.mu.Lock()
@@ -135,7 +135,7 @@ func (w *world) start(name string) {
 	w.incarnation++
 	p := &process{Cluster: w.state, w: w, name: name, ended: make(chan struct{}), handlers: map[string]func(context.Context, []byte) ([]byte, error){}}
 	p.life, p.kill = context.WithCancel(w.t.Context())
-	p.manager = volume.NewManager(volume.Config{
+	p.manager = volumes.NewManager(volumes.Config{
 		Node: name, Incarnation: w.incarnation, Cluster: w.state, Store: w.store(name), Drivers: []driver.Driver{p},
 		Prefetch: func(context.Context, string, fsm.Release) error { return w.prefetch() },
 	})
@@ -316,7 +316,7 @@ func (w *world) stop(i *fsm.Instance) {
 // ledgers needs the mutex.
 func (w *world) ledgers() (files []string) {
 	for _, v := range w.set().Volumes {
-		files = append(files, filepath.Join(w.store(w.runsOn).DataDir(volume.IdentityOf(group, v)), "ledger"))
+		files = append(files, filepath.Join(w.store(w.runsOn).DataDir(volumes.IdentityOf(group, v)), "ledger"))
 	}
 	return files
 }

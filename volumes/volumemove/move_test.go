@@ -31,7 +31,7 @@ func (w *world) at(step string, action func() error) {
 }
 
 func (w *world) sourceDir() string {
-	return w.store(source).DataDir(volume.IdentityOf(group, w.set().Volumes[0]))
+	return w.store(source).DataDir(volumes.IdentityOf(group, w.set().Volumes[0]))
 }
 
 func TestMove(t *testing.T) {

@@ -26,14 +26,14 @@ type Cluster interface {
 	Handle(method string, h func(ctx context.Context, request []byte) ([]byte, error))
 }
 
-// Volumes is what a mover needs of its node's [volume.Manager].
+// Volumes is what a mover needs of its node's [volumes.Manager].
 type Volumes interface {
-	Store() *volume.Store
+	Store() *volumes.Store
 	Trusted() (*fsm.State, bool)
 	LockIdle(ctx context.Context, group string) (unlock func(), err error)
-	LockDirectory(ctx context.Context, id volume.Identity) (unlock func(), err error)
+	LockDirectory(ctx context.Context, id volumes.Identity) (unlock func(), err error)
 	Prefetch(ctx context.Context, group string, r fsm.Release) error
-	CopierOf(vs *fsm.VolumeSet) volume.Copier
+	CopierOf(vs *fsm.VolumeSet) volumes.Copier
 	ListClosed(ctx context.Context, ids ...volume.Identity)
 	SetProgress(group string, p client.VolumeProgress)
 }

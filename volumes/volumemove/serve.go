@@ -58,7 +58,7 @@ func (m *Mover) serveBegin(ctx context.Context, request []byte) ([]byte, error) 
 
 	r := readiness{Ready: true, Owners: map[string]volumecopy.Owner{}}
 	for _, v := range vs.Volumes {
-		id := volume.IdentityOf(vs.Group, v)
+		id := volumes.IdentityOf(vs.Group, v)
 		if h.Final {
 			m.cfg.Volumes.ListClosed(ctx, id)
 		}

@@ -30,7 +30,7 @@ type source struct {
 	mover *Mover
 	id    moveID
 	// senders are by the name of a volume.
-	senders map[string]volume.Sender
+	senders map[string]volumes.Sender
 	// becameIdle fires when idleAttempt is set.
 	becameIdle async.Signal
 
@@ -41,9 +41,9 @@ type source struct {
 }
 
 func newSource(m *Mover, id moveID, vs *fsm.VolumeSet) *source {
-	s := &source{mover: m, id: id, senders: map[string]volume.Sender{}}
+	s := &source{mover: m, id: id, senders: map[string]volumes.Sender{}}
 	for _, v := range vs.Volumes {
-		s.senders[v.Name] = m.cfg.Volumes.CopierOf(vs).NewSender(volume.IdentityOf(vs.Group, v))
+		s.senders[v.Name] = m.cfg.Volumes.CopierOf(vs).NewSender(volumes.IdentityOf(vs.Group, v))
 	}
 	return s
 }

@@ -52,14 +52,14 @@ type target struct {
 
 // incoming is one volume of a move. Its receiver outlives attempts, and so knows what is unchanged.
 type incoming struct {
-	id       volume.Identity
-	receiver *volume.Receiver
+	id       volumes.Identity
+	receiver *volumes.Receiver
 }
 
 func newTarget(m *Mover, id moveID, vs *fsm.VolumeSet) *target {
 	t := &target{mover: m, id: id, from: vs.Node, fetched: map[string]fsm.Release{}, progress: progress{group: id.group, volumes: m.cfg.Volumes}}
 	for _, v := range vs.Volumes {
-		in := &incoming{id: volume.IdentityOf(vs.Group, v)}
+		in := &incoming{id: volumes.IdentityOf(vs.Group, v)}
 		in.id.Generation = id.generation
 
 		call := func(ctx context.Context, request []byte) ([]byte, error) {

@@ -71,8 +71,8 @@ func (l volumeLaunch) String() string {
 func (m *machine) volumeDir() string { return filepath.Join(m.w.dir, "volumes-"+m.name) }
 
 // volumeDirectories lists the directories on the machine's disk.
-func (m *machine) volumeDirectories() []volume.Directory {
-	list, err := volume.NewStore(m.volumeDir()).List()
+func (m *machine) volumeDirectories() []volumes.Directory {
+	list, err := volumes.NewStore(m.volumeDir()).List()
 	if err != nil {
 		m.w.violate("simulation", "the volumes of %s cannot be listed: %v", m.name, err)
 	}
@@ -167,8 +167,8 @@ func (w *World) checkGeneration(launch volumeLaunch) {
 		w.violate("volume is the newest", "%s is launched after one on generation %d", launch, w.volumes.generation)
 	}
 
-	isActive := func(d volume.Directory) bool {
-		return d.ID == launch.id && d.Generation == launch.generation && d.State == volume.Active
+	isActive := func(d volumes.Directory) bool {
+		return d.ID == launch.id && d.Generation == launch.generation && d.State == volumes.Active
 	}
 	if !slices.ContainsFunc(launch.machine.volumeDirectories(), isActive) {
 		w.violate("volume is the newest", "%s is launched on a directory that is not active", launch)
@@ -260,11 +260,11 @@ func (w *World) notConvergedVolumes(s *fsm.State, say func(string, ...any)) {
 
 	for _, m := range w.remaining() {
 		for _, d := range m.volumeDirectories() {
-			isCurrent := m.name == vs.Node && d.Identity == volume.IdentityOf(volumeGroup, v)
+			isCurrent := m.name == vs.Node && d.Identity == volumes.IdentityOf(volumeGroup, v)
 			isListed := slices.ContainsFunc(vs.Copies, func(c fsm.VolumeCopy) bool {
 				return c.Node == m.name && c.ID == d.ID && c.Generation == d.Generation
 			})
-			if !isCurrent && (!isListed || d.State == volume.Active) {
+			if !isCurrent && (!isListed || d.State == volumes.Active) {
 				say("%s has the stray directory %s, which is %s", m.name, d.Identity, d.State)
 			}
 		}
