@@ -43,7 +43,6 @@ func TestListedKeysStayExact(t *testing.T) {
 func TestSecretSetNamesTheEncoding(t *testing.T) {
 	for value, want := range map[string]string{
 		"\xff\xfep\x00w\x00": "looks like UTF-16",
-		"p\x00w\x00":         "looks like UTF-16",
 		"\ufeffpw":           "begins with a byte order mark",
 	} {
 		_, got := runWithResponse(t, `{}`, value, "secret set db")

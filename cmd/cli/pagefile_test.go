@@ -40,8 +40,8 @@ func TestPageFiles(t *testing.T) {
 		"far too long":          {file: strings.Repeat("ü", 2*len(longest)), problem: "is larger than 64 KiB"},
 		"only a mark":           {file: "\ufeff \r\n", problem: "is empty"},
 		"Windows-1252":          {file: "<p>\nZur\xfcck", problem: "standard input:2: the text is not UTF-8"},
-		"UTF-16 without a mark": {file: "<\x00p\x00", page: "<p"},
-		"UTF-32":                {file: "\xff\xfe\x00\x00<\x00\x00\x00", problem: "is UTF-32"},
+		"UTF-16 without a mark": {file: "<\x00p\x00", problem: "UTF-16 without a byte order mark"},
+		"UTF-32":                {file: "\xff\xfe\x00\x00<\x00\x00\x00", problem: "standard input:1: the text has a NUL byte"},
 		"half a unit":           {file: "\xff\xfe<\x00p", problem: "not valid UTF-16"},
 		"half a pair":           {file: "\xff\xfe<\x00\x3d\xd8", problem: "not valid UTF-16"},
 	} {

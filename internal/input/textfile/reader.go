@@ -3,11 +3,10 @@ package textfile
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
 
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -25,12 +24,11 @@ type Reader struct {
 
 	name    string
 	maxLine int
-	source  *bufio.Reader
+	file    *bufio.Reader
+	source  *bufio.Reader // the file as UTF-8; nil before the first read
 
-	isStarted bool
-	order     binary.ByteOrder // of UTF-16; nil for UTF-8
-	decoded   bytes.Buffer     // text that the caller has not read yet
-	err       error            // what follows the decoded text
+	decoded bytes.Buffer // text that the caller has not read yet
+	err     error        // what follows the decoded text
 
 	decodedLines int // the line ends that were decoded
 	lineLength   int // the bytes that were decoded since the last of them
@@ -44,7 +42,7 @@ type Reader struct {
 // their ends. A limit of 0 is none. Errors call the file by its name.
 func NewReader(r io.Reader, name string, limit int64, maxLine int) *Reader {
 	source := &limitedSource{from: r, name: name, limit: limit}
-	return &Reader{name: name, maxLine: maxLine, source: bufio.NewReaderSize(source, bufferSize)}
+	return &Reader{name: name, maxLine: maxLine, file: bufio.NewReaderSize(source, bufferSize)}
 }
 
 // Line returns the number of the line that was read last, from 1.
@@ -106,9 +104,8 @@ func (r *Reader) fill() bool {
 	if r.decoded.Len() > 0 {
 		return true
 	}
-	if !r.isStarted {
-		r.isStarted = true
-		r.err = r.detectEncoding()
+	if r.source == nil {
+		r.source = bufio.NewReader(decode(r.file, r.KeepInvalid))
 	}
 
 	for r.err == nil && r.decoded.Len() < bufferSize {
@@ -120,34 +117,10 @@ func (r *Reader) fill() bool {
 	return r.decoded.Len() > 0
 }
 
-func (r *Reader) detectEncoding() error {
-	head, _ := r.source.Peek(4) // an error comes again with the next read
-	isASCII := func(b byte) bool { return b > 0 && b < utf8.RuneSelf }
-
-	switch {
-	case string(head) == "\xff\xfe\x00\x00", string(head) == "\x00\x00\xfe\xff":
-		return r.mistake("the text is UTF-32", saveAsUTF8)
-	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
-		r.skip(3)
-	case bytes.HasPrefix(head, []byte("\xff\xfe")):
-		r.order = binary.LittleEndian
-		r.skip(2)
-	case bytes.HasPrefix(head, []byte("\xfe\xff")):
-		r.order = binary.BigEndian
-		r.skip(2)
-	case len(head) < 4:
-	case isASCII(head[0]) && head[1] == 0 && isASCII(head[2]) && head[3] == 0:
-		r.order = binary.LittleEndian
-	case head[0] == 0 && isASCII(head[1]) && head[2] == 0 && isASCII(head[3]):
-		r.order = binary.BigEndian
-	}
-	return nil
-}
-
 // skip drops bytes that were peeked at, which cannot fail.
 func (r *Reader) skip(n int) { _, _ = r.source.Discard(n) }
 
-// decodeNext decodes a run of plain ASCII, or else one character.
+// decodeNext passes on a run of plain text, or else one line end or NUL.
 func (r *Reader) decodeNext() error {
 	run := r.plainRun()
 	if len(run) > 0 {
@@ -155,53 +128,41 @@ func (r *Reader) decodeNext() error {
 		return r.emit(run)
 	}
 
-	c, size, err := r.peek()
-	if err != nil {
-		return err
-	}
-
+	c, err := r.source.ReadByte()
 	switch {
+	case errors.Is(err, encoding.ErrInvalidUTF8):
+		return r.mistake("the text is not UTF-8", saveAsUTF8)
+	case errors.Is(err, errInvalidUTF16):
+		return r.mistake("the file begins as UTF-16, but this line is not valid UTF-16", saveAsUTF8)
+	case err != nil:
+		return err
 	case c == '\r' && !r.KeepCRLF:
-		r.skip(size)
 		return r.afterCR()
 	case c == '\n':
-		r.skip(size)
 		r.endLine()
 		return nil
-	case c == invalid && r.KeepInvalid:
-		b, _ := r.source.ReadByte()
-		return r.emit([]byte{b})
-	case c == invalid:
-		return r.mistake("the text is not UTF-8", saveAsUTF8)
 	case c == 0 && !r.KeepInvalid:
-		return r.mistake("the text has a NUL byte, so it is binary or not UTF-8", saveAsUTF8)
+		return r.mistake(hasNUL, saveAsUTF8)
 	}
-
-	r.skip(size)
-	var encoded [utf8.UTFMax]byte
-	return r.emit(utf8.AppendRune(encoded[:0], c))
+	return r.emit([]byte{c})
 }
 
-// plainRun returns the buffered bytes up to the first that needs a closer look.
+// plainRun returns the buffered text up to the first LF, CR or NUL.
 func (r *Reader) plainRun() []byte {
-	if r.order != nil {
-		return nil
-	}
-
-	ready, _ := r.source.Peek(r.source.Buffered())
-	for k, b := range ready {
-		if b <= '\r' || b >= utf8.RuneSelf {
-			return ready[:k]
+	run, _ := r.source.Peek(r.source.Buffered())
+	for _, c := range []byte("\n\r\x00") {
+		if end := bytes.IndexByte(run, c); end >= 0 {
+			run = run[:end]
 		}
 	}
-	return ready
+	return run
 }
 
 func (r *Reader) afterCR() error {
-	next, size, err := r.peek()
+	next, _ := r.source.Peek(1) // an error comes again with the next read
 	switch {
-	case err == nil && next == '\n':
-		r.skip(size)
+	case string(next) == "\n":
+		r.skip(1)
 	case !r.SplitAtCR:
 		return r.emit([]byte{'\r'})
 	}
@@ -228,53 +189,10 @@ func (r *Reader) endLine() {
 	r.lineLength = 0
 }
 
-// invalid stands for a byte that is not UTF-8. U+FFFD cannot, because a file may contain it.
-const invalid rune = -1
-
-// peek returns the next character, and its size in the source.
-func (r *Reader) peek() (rune, int, error) {
-	if r.order != nil {
-		return r.peekUTF16()
-	}
-
-	head, err := r.source.Peek(1)
-	for err == nil && !utf8.FullRune(head) {
-		head, err = r.source.Peek(len(head) + 1)
-	}
-	if err != nil && (len(head) == 0 || !errors.Is(err, io.EOF)) {
-		return 0, 0, err
-	}
-
-	c, size := utf8.DecodeRune(head)
-	if c == utf8.RuneError && size == 1 {
-		return invalid, 1, nil
-	}
-	return c, size, nil
-}
-
-func (r *Reader) peekUTF16() (rune, int, error) {
-	head, err := r.source.Peek(2)
-	if err == nil {
-		c := rune(r.order.Uint16(head))
-		if !utf16.IsSurrogate(c) {
-			return c, 2, nil
-		}
-		head, err = r.source.Peek(4)
-	}
-
-	switch {
-	case err == nil:
-		c := utf16.DecodeRune(rune(r.order.Uint16(head)), rune(r.order.Uint16(head[2:])))
-		if c != utf8.RuneError {
-			return c, 4, nil
-		}
-	case len(head) == 0, !errors.Is(err, io.EOF):
-		return 0, 0, err
-	}
-	return 0, 0, r.mistake("the file begins as UTF-16, but this line is not valid UTF-16", saveAsUTF8)
-}
-
-const saveAsUTF8 = "save the file as UTF-8"
+const (
+	hasNUL     = "the text has a NUL byte, so it is binary, UTF-32, or UTF-16 without a byte order mark"
+	saveAsUTF8 = "save the file as UTF-8"
+)
 
 func (r *Reader) mistake(cause, remedy string) *Error {
 	return &Error{Name: r.name, Line: r.decodedLines + 1, Cause: cause, Remedy: remedy}

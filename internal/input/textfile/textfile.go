@@ -3,7 +3,7 @@
 // Editors, shells and spreadsheets save the same text as different bytes. This package returns
 // it as UTF-8 with LF line ends and no byte order mark, so that no parser has to know:
 //
-//   - UTF-16 is decoded. Without a byte order mark, it must begin with two ASCII characters.
+//   - A file is UTF-16 if it begins with a byte order mark of UTF-16, and UTF-8 otherwise.
 //   - CRLF becomes LF. A lone CR stays, because formats disagree about its meaning.
 //   - Invalid UTF-8 or UTF-16, and NUL, are refused with their line, and never replaced.
 //   - A file or a line past its limit is refused without reading the rest.
@@ -38,28 +38,45 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 }
 
 // ReadKeyFile is ReadFile for keys, tokens and certificates. Their formats ignore comments and
-// are checked by their parsers, so bytes that are not UTF-8 pass unchanged.
+// are checked by their parsers, so bytes that are not UTF-8 pass unchanged. A file
+// with a NUL in its first two bytes is refused: it is in an encoding that no parser would name.
 func ReadKeyFile(path string, limit int64) ([]byte, error) {
 	value, err := ReadValueFile(path, limit)
 	if err != nil {
 		return nil, err
 	}
-	return KeyText(value), nil
+
+	text, err := keyText(value, path)
+	if err != nil {
+		return nil, err
+	}
+	if bytes.IndexByte(text[:min(2, len(text))], 0) >= 0 {
+		return nil, &Error{Name: path, Line: 1, Cause: hasNUL, Remedy: saveAsUTF8}
+	}
+	return text, nil
 }
 
 // KeyText converts a secret that Paceline itself parses, such as a login or a certificate, as
 // ReadKeyFile converts a file. What cannot be converted is returned as it is.
 func KeyText(value []byte) []byte {
-	r := NewReader(bytes.NewReader(value), "", 0, 0)
+	text, err := keyText(value, "")
+	if err != nil {
+		return value
+	}
+	return text
+}
+
+func keyText(value []byte, name string) ([]byte, error) {
+	r := NewReader(bytes.NewReader(value), name, 0, 0)
 	r.KeepInvalid = true
 
 	text, err := r.ReadAll()
 	if err != nil {
-		return value
+		return nil, err
 	}
 
 	// Joined files, such as a certificate and its chain, have a byte order mark each. PEM would skip the block after one.
-	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\n"+markUTF8), []byte("\n")), nil
 }
 
 // Open opens a file for reading, and says in plain words why it cannot.
@@ -102,13 +119,12 @@ func ReadValueFile(path string, limit int64) ([]byte, error) {
 
 // HasBOM reports whether a value begins with a byte order mark of UTF-8 or UTF-16.
 func HasBOM(value []byte) bool {
-	return bytes.HasPrefix(value, []byte("\ufeff")) || bytes.HasPrefix(value, []byte("\xff\xfe")) || bytes.HasPrefix(value, []byte("\xfe\xff"))
+	return bytes.HasPrefix(value, []byte(markUTF8)) || IsUTF16(value)
 }
 
-// IsUTF16 reports whether a value begins like a text that a [Reader] decodes as UTF-16.
+// IsUTF16 reports whether a value begins with a byte order mark of UTF-16.
 func IsUTF16(value []byte) bool {
-	r := NewReader(bytes.NewReader(value), "", 0, 0)
-	return r.detectEncoding() == nil && r.order != nil
+	return bytes.HasPrefix(value, []byte(markUTF16LE)) || bytes.HasPrefix(value, []byte(markUTF16BE))
 }
 
 // TrimLineEnd removes one final LF or CRLF.

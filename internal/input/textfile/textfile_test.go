@@ -2,10 +2,12 @@ package textfile_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,7 +30,13 @@ func TestRead(t *testing.T) {
 		{name: "Latin-1", in: "a\r\nb\ncaf\xe9\n", wantErr: "f:3: the text is not UTF-8; save the file as UTF-8"},
 		{name: "cut letter", in: "a\xc3", wantErr: "f:1: the text is not UTF-8"},
 		{name: "NUL", in: "a\nb\x00", wantErr: "f:2: the text has a NUL byte"},
-		{name: "UTF-32", in: "\xff\xfe\x00\x00a\x00\x00\x00", wantErr: "f:1: the text is UTF-32"},
+		{name: "UTF-32", in: "\xff\xfe\x00\x00a\x00\x00\x00", wantErr: "f:1: the text has a NUL byte"},
+		{name: "UTF-32BE", in: "\x00\x00\xfe\xff\x00\x00\x00a", wantErr: "f:1: the text has a NUL byte"},
+		{name: "UTF-16LE without a mark", in: "a\x00b\x00", wantErr: "f:1: the text has a NUL byte, so it is binary, UTF-32, or UTF-16 without a byte order mark; save the file as UTF-8"},
+		{name: "UTF-16BE without a mark", in: "\x00a\x00b", wantErr: "f:1: the text has a NUL byte"},
+		{name: "Latin-1 after a mark", in: "\ufeffa\ncaf\xe9\n", wantErr: "f:2: the text is not UTF-8"},
+		{name: "U+FFFD in UTF-16", in: "\xff\xfe\x3d\xd8\x00\xde\xfd\xff", want: "😀\ufffd"},
+		{name: "surrogate after U+FFFD", in: "\xfe\xff\xff\xfd\x00\n\xde\x00\xde\x00", wantErr: "f:2: the file begins as UTF-16"},
 		{name: "odd UTF-16", in: "\xff\xfea\x00\n\x00b", wantErr: "f:2: the file begins as UTF-16"},
 		{name: "lone surrogate", in: "\xff\xfe\x3d\xd8a\x00", wantErr: "f:1: the file begins as UTF-16"},
 		{name: "final surrogate", in: "\xff\xfe\x3d\xd8", wantErr: "f:1: the file begins as UTF-16"},
@@ -116,6 +124,29 @@ func TestSecretsStayByteForByte(t *testing.T) {
 	}
 }
 
+func TestKeyFiles(t *testing.T) {
+	for _, c := range []struct{ in, want, wantErr string }{
+		{in: ""},
+		{in: "# Zo\xeb\r\nkey\n\x00", want: "# Zo\xeb\nkey\n\x00"},
+		{in: "\ufeffa\n\ufeffb", want: "a\nb"},
+		{in: "\xff\xfek\x00", want: "k"},
+		{in: "k\x00e\x00y\x00", wantErr: "line 1: the text has a NUL byte"},
+		{in: "\x00k\x00e\x00y", wantErr: "line 1: the text has a NUL byte"},
+		{in: "\xff\xfe\x00\x00k\x00\x00\x00", wantErr: "line 1: the text has a NUL byte"},
+		{in: "\xff\xfek\x00e", wantErr: "line 1: the file begins as UTF-16"},
+	} {
+		path := filepath.Join(t.TempDir(), "key")
+		if err := os.WriteFile(path, []byte(c.in), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		got, err := textfile.ReadKeyFile(path, 64)
+		if string(got) != c.want || (err == nil) != (c.wantErr == "") || (err != nil && !strings.HasPrefix(textfile.Reason(err), c.wantErr)) {
+			t.Errorf("%q: got %q, %v; want %q, %s", c.in, got, err, c.want, c.wantErr)
+		}
+	}
+}
+
 func TestUnreadableFiles(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := textfile.ReadFile(dir, 1); err == nil || err.Error() != dir+": it is a directory; name a file" {
@@ -143,6 +174,13 @@ func FuzzRead(f *testing.F) {
 			t.Fatalf("%q is not UTF-8", text)
 		}
 
+		if err == nil && textfile.IsUTF16(data) && !bytes.Contains(data, []byte("\r")) {
+			again := "\ufeff" + string(text)
+			if !bytes.Equal(data, textfiletest.UTF16(again, binary.LittleEndian)) && !bytes.Equal(data, textfiletest.UTF16(again, binary.BigEndian)) {
+				t.Fatalf("decoding changed the text to %q", text)
+			}
+		}
+
 		if utf8.Valid(data) && !bytes.Contains(data, []byte{0}) && len(data) <= 1<<20 {
 			want := strings.ReplaceAll(strings.TrimPrefix(string(data), "\ufeff"), "\r\n", "\n")
 			if err != nil || string(text) != want {
@@ -154,8 +192,8 @@ func FuzzRead(f *testing.F) {
 
 func TestIsUTF16(t *testing.T) {
 	for value, want := range map[string]bool{
-		"\xff\xfep\x00": true, "\xfe\xff\x00p": true, "p\x00w\x00": true, "\x00p\x00w": true,
-		"": false, "\ufeffpw": false, "pw\x00x": false, "\xff\xfe\x00\x00": false,
+		"\xff\xfep\x00": true, "\xfe\xff\x00p": true,
+		"": false, "\ufeffpw": false, "pw\x00x": false, "p\x00w\x00": false,
 	} {
 		if textfile.IsUTF16([]byte(value)) != want {
 			t.Errorf("%q: want %v", value, want)

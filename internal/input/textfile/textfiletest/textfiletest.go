@@ -27,10 +27,6 @@ func Forms(text string) []Form {
 		add("UTF-8 with BOM", []byte("\ufeff"+end.text))
 		add("UTF-16LE with BOM", UTF16("\ufeff"+end.text, binary.LittleEndian))
 		add("UTF-16BE with BOM", UTF16("\ufeff"+end.text, binary.BigEndian))
-		if len(text) >= 2 && text[0] < 0x80 && text[1] < 0x80 {
-			add("UTF-16LE", UTF16(end.text, binary.LittleEndian))
-			add("UTF-16BE", UTF16(end.text, binary.BigEndian))
-		}
 	}
 	return forms
 }
