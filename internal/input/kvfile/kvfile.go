@@ -5,7 +5,6 @@
 package kvfile
 
 import (
-	"bufio"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ type Entry struct {
 // Reader reads entries. The begin and end marks of an export are optional, and checked if present.
 type Reader struct {
 	name    string
-	scanner scanner
+	scanner *scanner
 
 	hasObjects bool
 	isInExport bool
@@ -52,7 +51,7 @@ type Reader struct {
 
 // NewReader reads r, which errors call by its name.
 func NewReader(r io.Reader, name string) *Reader {
-	return &Reader{name: name, scanner: scanner{name: name, line: 1, in: bufio.NewReader(textfile.NewReader(r, name, 0, 0))}}
+	return &Reader{name: name, scanner: newScanner(r, name)}
 }
 
 // Next returns the next entry, io.EOF, or a [textfile.Error].

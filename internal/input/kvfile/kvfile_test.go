@@ -32,6 +32,7 @@ func read(in io.Reader) (string, error) {
 }
 
 var valid = map[string]string{
+	`{"key":"}","value":"{}` + "\ufeff" + `}"}`:                       "}={}\ufeff};",
 	`{"key":"a","value":"1","expiresAt":"2040-01-02 03:04:05+01:00"}`: "a=1;",
 	`{"key":"a","value":""}{"Key":"b","VALUE":"2"}`:                   "a=;b=2;",
 	"{\n \"key\": \"a\",\n \"revision\": 7\n}\n\n":                    "a=;",
@@ -55,11 +56,14 @@ var invalid = map[string]string{
 	`{"key":"k","value":{"a":1}}`:                       `"value" is not a string`,
 	`{"key":"k","value":"x","expiresAt":"2030-01-01"}`:  `"expiresAt" is not a time`,
 	`{"key":"k","value":"x","expiresAt":1830000000000}`: `"expiresAt" is not a time with a zone; write it as "2030-01-31T12:00:00Z"`,
-	`{"key":"k\ud83d","value":"x"}`:                     "a string has half of a surrogate pair",
-	`{"key":"k","value":"\ude00\ud83d"}`:                "a string has half of a surrogate pair",
-	`{"key":"k","value":"C:\data"}`:                     "a string has an invalid escape",
-	`{"key":"k","value":"x}`:                            "a string is not closed",
-	`{"key":"k","value":"x",}`:                          "expected a field's name",
+	`{"key":"k\ud83d","value":"x"}`:                     "the object is not valid JSON: invalid surrogate pair",
+	`{"key":"k","value":"\ude00\ud83d"}`:                "the object is not valid JSON: invalid surrogate pair",
+	`{"key":"k","value":"C:\data"}`:                     "the object is not valid JSON: invalid escape sequence",
+	`{"key":"k","value":"x}`:                            `the object is not valid JSON: invalid character '\n' in string`,
+	`{"key":"k","value":"x",}`:                          "the object is not valid JSON: invalid character ','",
+	`{"key":"k","value":"x","value":"y"}`:               `the field "value" appears twice`,
+	`{"key":"k","revision":1.5}`:                        `"revision" is not a whole number`,
+	`{"key":"k","revision":"1"}`:                        `"revision" is not a whole number`,
 	`[{"key":"k","value":"x"}]`:                         "the input is a JSON array",
 	`{"key":"k","flags":0,"value":"eA=="}`:              `unknown field "flags"; for a file of "consul kv export"`,
 	`[{"key":"k","value":"eA=="}]`:                      `the input is a JSON array; convert it to one object per line with: jq -c '.[]'; for a file of "consul kv export"`,
@@ -80,6 +84,25 @@ func TestMistakesNameTheirLine(t *testing.T) {
 		_, err := read(strings.NewReader(`{"key":"a","value":"1"}` + "\n\n" + in + "\n"))
 		if err == nil || !strings.HasPrefix(err.Error(), "f:3: "+want) {
 			t.Errorf("%s: got %v, want %s", in, err, want)
+		}
+	}
+}
+
+func TestEntriesNameTheLineOnWhichTheyBegin(t *testing.T) {
+	const in = "\n{\"key\":\"a\",\n\"value\":\"}\"\n} {\"key\":\"b\",\"value\":\"\"}\r\n\ufeff\n{\"key\":\"c\",\"value\":\"\"}"
+	r := kvfile.NewReader(strings.NewReader(in), "f")
+	for _, want := range []int{2, 4, 6} {
+		if e, err := r.Next(); err != nil || e.Line != want {
+			t.Errorf("got line %d, %v; want %d", e.Line, err, want)
+		}
+	}
+}
+
+func TestAnExportThatIsCutAnywhereIsIncomplete(t *testing.T) {
+	const in = `{"export":"begin"}` + "\n" + `{"key":"\ud83d\ude00","value":"}\n","revision":12}` + "\n" + `{"export":"end","keys":1}`
+	for size := range len(in) {
+		if _, err := read(strings.NewReader(in[:size])); !errors.Is(err, kvfile.ErrIncomplete) {
+			t.Errorf("%q: %v", in[:size], err)
 		}
 	}
 }

@@ -2,224 +2,115 @@ package kvfile
 
 import (
 	"bufio"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/pacelinehq/paceline/internal/input/textfile"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// scanner reads flat JSON objects. It holds one string at a time, and stops at MaxObject.
+const syntaxRemedy = example + `; in a string, write a backslash as \\ and a line break as \n; give bytes that are not text as "base64" or "keyBase64"`
+
+// scanner reads flat JSON objects, and checks the name and the type of each field.
 type scanner struct {
-	name string
-	in   *bufio.Reader
-
-	line  int   // of the next byte
-	start int   // the line on which the current object begins
-	size  int   // the bytes since the end of the last object
-	err   error // why read returns 0, which textfile lets pass in no text
-	token []byte
+	source  *source
+	decoder *jsontext.Decoder
+	start   int // the line on which the current object begins
 }
 
-// fail reports a mistake in the current object, unless it only follows from a failed read.
+func newScanner(r io.Reader, name string) *scanner {
+	in := &source{name: name, line: 1, in: bufio.NewReader(textfile.NewReader(r, name, 0, 0))}
+
+	// field refuses a repeated name itself, because the decoder would miss one in another case.
+	return &scanner{source: in, decoder: jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true))}
+}
+
+// fail reports a mistake in the current object.
 func (s *scanner) fail(cause, remedy string) error {
-	switch {
-	case errors.Is(s.err, io.EOF):
-		return io.ErrUnexpectedEOF
-	case s.err != nil:
-		return s.err
-	}
-	return &textfile.Error{Name: s.name, Line: s.start, Cause: cause, Remedy: remedy}
+	return &textfile.Error{Name: s.source.name, Line: s.start, Cause: cause, Remedy: remedy}
 }
 
-func (s *scanner) read() byte {
-	s.size++
-	if s.size > MaxObject && s.err == nil {
-		cause := "the line is longer than the limit of " + format.ExactBytes(MaxObject)
-		s.err = &textfile.Error{Name: s.name, Line: s.line, Cause: cause, Remedy: "a value may have " + format.ExactBytes(MaxValue), Err: textfile.ErrTooLarge}
-	}
-	if s.err != nil {
-		return 0
-	}
-
-	var c byte
-	c, s.err = s.in.ReadByte()
-	if c == '\n' {
-		s.line++
-	}
-	return c
-}
-
-// next returns the next byte that is no white space.
-func (s *scanner) next() byte {
-	for {
-		c := s.read()
-		if c != ' ' && c != '\n' && c != '\t' && c != '\r' {
-			return c
-		}
-	}
-}
-
+// object returns the next object, io.EOF, or io.ErrUnexpectedEOF if the input ends inside one.
 func (s *scanner) object() (*object, error) {
-	s.size = 0
-	c := s.next()
-	if c == 0xef && s.read() == 0xbb && s.read() == 0xbf { // joined files have a byte order mark in the middle
-		c = s.next()
-	}
-
-	s.start = s.line
-	switch c {
-	case 0:
-		return nil, s.err
-	case '[':
+	c, err := s.source.nextObject()
+	s.start = s.source.line
+	switch {
+	case err != nil:
+		return nil, err
+	case c == '[':
 		return nil, s.fail("the input is a JSON array", "convert it to one object per line with: jq -c '.[]'; "+consulRemedy)
-	case '{':
-		return s.fields()
+	case c != '{':
+		return nil, s.fail("the line is not a JSON object", example)
 	}
-	return nil, s.fail("the line is not a JSON object", example)
-}
 
-func (s *scanner) fields() (*object, error) {
+	if _, err := s.token(); err != nil { // the opening brace
+		return nil, err
+	}
+
 	o := &object{}
-	c := s.next()
-	if c == '}' {
-		return o, nil
-	}
-
-	for c == '"' {
-		var err error
-		c, err = s.field(o)
-		switch {
-		case err != nil:
+	for {
+		name, err := s.token()
+		if err != nil {
 			return nil, err
-		case c == '}':
-			return o, nil
-		case c != ',':
-			return nil, s.fail("a comma or the closing brace is missing after a field", example)
 		}
-		c = s.next()
+		if name.Kind() == '}' {
+			return o, nil
+		}
+		if err := s.field(o, name.String()); err != nil {
+			return nil, err
+		}
 	}
-	return nil, s.fail("expected a field's name in double quotes", example)
 }
 
-// field reads from after the opening quote of a name, and returns the byte that follows the value.
-func (s *scanner) field(o *object) (byte, error) {
-	name, err := s.text()
-	if err != nil {
-		return 0, err
-	}
-
+// field reads the value that follows a name into o.
+func (s *scanner) field(o *object, name string) error {
 	field := fieldOf(name)
 	switch {
 	case field < 0 && strings.EqualFold(name, "flags"): // removing only this field would import base64 as text
-		return 0, s.fail(fmt.Sprintf("unknown field %q", name), consulRemedy)
+		return s.fail(fmt.Sprintf("unknown field %q", name), consulRemedy)
 	case field < 0:
-		return 0, s.fail(fmt.Sprintf("unknown field %.40q", name), `use "key", "value" (or "base64"), and "expiresAt" for a key that expires`)
+		return s.fail(fmt.Sprintf("unknown field %.40q", name), `use "key", "value" (or "base64"), and "expiresAt" for a key that expires`)
 	case o.has[field]:
-		return 0, s.fail(fmt.Sprintf("the field %q appears twice", name), "remove one")
-	case s.next() != ':':
-		return 0, s.fail(fmt.Sprintf("a colon is missing after %q", name), example)
+		return s.fail(fmt.Sprintf("the field %q appears twice", name), "remove one")
+	}
+
+	value, err := s.token()
+	if err != nil {
+		return err
 	}
 	o.has[field] = true
+	o.text[field] = value.String()
 
-	c := s.next()
-	switch {
-	case c == 'n' && s.read() == 'u' && s.read() == 'l' && s.read() == 'l':
-		return 0, s.fail(fmt.Sprintf("%q is null", name), `write "" for an empty value, and leave out other fields that have none`)
+	switch kind := value.Kind(); {
+	case kind == 'n':
+		return s.fail(fmt.Sprintf("%q is null", name), `write "" for an empty value, and leave out other fields that have none`)
 	case field >= fieldRevision:
-		return s.number(o, field, c)
-	case c != '"' && field == fieldExpiresAt:
-		return 0, s.fail(fmt.Sprintf("%q is not a time with a zone", name), timeRemedy+"; to convert epoch milliseconds: jq -c 'if .expiresAt then .expiresAt |= (. / 1000 | todate) else . end'")
-	case c != '"':
-		return 0, s.fail(fmt.Sprintf("%q is not a string", name), "put it in double quotes; to keep JSON as a value, convert it with: jq -c '.value |= tojson'")
+		if _, err := strconv.ParseUint(o.text[field], 10, 64); err != nil || kind != '0' {
+			return s.fail(fmt.Sprintf("%q is not a whole number", fieldNames[field]), "remove it")
+		}
+	case kind != '"' && field == fieldExpiresAt:
+		return s.fail(fmt.Sprintf("%q is not a time with a zone", name), timeRemedy+"; to convert epoch milliseconds: jq -c 'if .expiresAt then .expiresAt |= (. / 1000 | todate) else . end'")
+	case kind != '"':
+		return s.fail(fmt.Sprintf("%q is not a string", name), "put it in double quotes; to keep JSON as a value, convert it with: jq -c '.value |= tojson'")
 	}
-
-	o.text[field], err = s.text()
-	return s.next(), err
+	return nil
 }
 
-func (s *scanner) number(o *object, field int, c byte) (byte, error) {
-	s.token = s.token[:0]
-	for c >= '0' && c <= '9' {
-		s.token = append(s.token, c)
-		c = s.read()
+// token returns the next token, and translates the errors of the decoder.
+func (s *scanner) token() (jsontext.Token, error) {
+	token, err := s.decoder.ReadToken()
+	if err == nil {
+		return token, nil
 	}
 
-	o.text[field] = string(s.token)
-	if _, err := strconv.ParseUint(o.text[field], 10, 64); err != nil {
-		return 0, s.fail(fmt.Sprintf("%q is not a whole number", fieldNames[field]), "remove it")
+	if unread, is := errors.AsType[*textfile.Error](err); is {
+		return token, unread
 	}
-	if strings.IndexByte(" \n\t\r", c) >= 0 {
-		c = s.next()
+	if syntax, is := errors.AsType[*jsontext.SyntacticError](err); is && !errors.Is(err, io.ErrUnexpectedEOF) {
+		return token, s.fail("the object is not valid JSON: "+syntax.Err.Error(), syntaxRemedy)
 	}
-	return c, nil
-}
-
-// text reads a string from after its opening quote.
-func (s *scanner) text() (string, error) {
-	s.token = append(s.token[:0], '"')
-	hasEscapes := false
-	for c := s.read(); c != '"'; c = s.read() {
-		if c < ' ' {
-			return "", s.failControl(c)
-		}
-
-		s.token = append(s.token, c)
-		if c == '\\' {
-			hasEscapes = true
-			s.token = append(s.token, s.read())
-		}
-	}
-	if !hasEscapes {
-		return string(s.token[1:]), nil
-	}
-
-	var text string
-	if json.Unmarshal(append(s.token, '"'), &text) != nil {
-		return "", s.fail("a string has an invalid escape", `write a backslash as \\`)
-	}
-	if hasLoneSurrogate(s.token) {
-		return "", s.fail(`a string has half of a surrogate pair (\ud800 to \udfff)`, `give bytes that are not text as "base64" or "keyBase64"`)
-	}
-	return text, nil
-}
-
-func (s *scanner) failControl(c byte) error {
-	if c == '\n' {
-		return s.fail("a string is not closed on its line", `add the closing quote; write a line break in a string as \n`)
-	}
-	return s.fail("a string has a control character", fmt.Sprintf(`write it as \u%04x`, c))
-}
-
-// hasLoneSurrogate takes a JSON string whose escapes are well formed.
-func hasLoneSurrogate(raw []byte) bool {
-	const escapeSize = len(`\ud800`)
-	unitAt := func(k int) rune {
-		if k+escapeSize > len(raw) || raw[k] != '\\' || raw[k+1] != 'u' {
-			return 0
-		}
-		unit, _ := strconv.ParseUint(string(raw[k+2:k+escapeSize]), 16, 16)
-		return rune(unit)
-	}
-
-	for k := 0; k < len(raw); k++ {
-		if raw[k] != '\\' {
-			continue
-		}
-
-		unit := unitAt(k)
-		if utf16.IsSurrogate(unit) {
-			k += escapeSize
-			if utf16.DecodeRune(unit, unitAt(k)) == '\ufffd' {
-				return true
-			}
-		}
-		k++ // the escaped character may be a backslash
-	}
-	return false
+	return token, err
 }
