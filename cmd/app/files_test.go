@@ -85,6 +85,7 @@ func occupants(t *testing.T) map[string]func(t *testing.T, path string) {
 		"recovery key":          file(key.RecoveryText() + "\n"),
 		"annotated key, cut":    file("# production\r\n" + key.RecoveryText()[:50]),
 		"key in UTF-16":         file("\xff\xfe" + strings.Join(strings.Split(key.RecoveryText(), ""), "\x00") + "\x00"),
+		"key in bare UTF-16":    file(strings.Join(strings.Split(key.RecoveryText(), ""), "\x00") + "\x00"),
 		"TLS key after a chain": file(strings.Repeat("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", 200) + privateKey),
 		"age key":               file("# created\nAGE-SECRET-KEY-1AAAA\n"),
 		"backup":                file(archive.Header + "old"),

@@ -27,6 +27,7 @@ func TestPruneBesideOtherFiles(t *testing.T) {
 		{"db", db, refused},
 		{"db.disabled", db, refused},
 		{".db.yaml", "# caf\xe9\n" + db, refused},
+		{"db.yaml.bak", strings.Join(strings.Split(db, ""), "\x00") + "\x00", refused},
 		{"db.yaml.txt", db + "# " + strings.Repeat("long ", 300_000), refused},
 		{"web_BACKUP_4711.yaml", db, refused},
 		{"db_BACKUP_2026.yaml", db, kept},

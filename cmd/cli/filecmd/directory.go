@@ -1,7 +1,6 @@
 package filecmd
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -187,7 +186,9 @@ func lostResource(reader *yamlfile.Reader, file string, f *fleet) string {
 	switch {
 	case hasFleetName && errors.Is(err, os.ErrPermission):
 		return file + " is skipped and cannot be read, so it may define resources"
-	case err != nil, !hasFleetName && !hasKind(text):
+	case hasKindInUTF16(text):
+		return file + " is skipped and is UTF-16 without a byte order mark, so it may define resources"
+	case err != nil, isBinary(text), !hasFleetName && !hasKind(text):
 		return ""
 	case len(text) > yamlfile.MaxFileBytes && hasFleetName && hasKind(text):
 		return file + " is skipped and too large to parse, so it may define resources"
@@ -212,7 +213,6 @@ func lostResource(reader *yamlfile.Reader, file string, f *fleet) string {
 }
 
 // readSkipped returns the text of a file in any encoding, and stops just past the limit of a fleet file.
-// A binary file, such as a program or an editor's swap file, is an error.
 func readSkipped(file string) ([]byte, error) {
 	in, err := textfile.Open(file)
 	if err != nil {
@@ -223,14 +223,16 @@ func readSkipped(file string) ([]byte, error) {
 	decoded := textfile.NewReader(in, file, 0, 0)
 	decoded.KeepInvalid = true
 
-	buffered := bufio.NewReader(decoded)
-	head, _ := buffered.Peek(buffered.Size()) // an error comes again with the next read
-	if bytes.IndexByte(head, 0) >= 0 {
-		return nil, errors.New("not text")
-	}
-
-	text, err := io.ReadAll(io.LimitReader(buffered, yamlfile.MaxFileBytes+1))
+	text, err := io.ReadAll(io.LimitReader(decoded, yamlfile.MaxFileBytes+1))
 	return bytes.ToValidUTF8(text, []byte("?")), err // only kinds and names matter, which are ASCII
+}
+
+// isBinary reports whether a file begins like a program or an editor's swap file.
+func isBinary(text []byte) bool { return bytes.IndexByte(text[:min(len(text), 4096)], 0) >= 0 }
+
+// hasKindInUTF16 is hasKind for UTF-16 without a byte order mark, which is not decoded.
+func hasKindInUTF16(text []byte) bool {
+	return bytes.Contains(text, []byte("k\x00i\x00n\x00d")) && hasKind(bytes.ReplaceAll(text, []byte{0}, nil))
 }
 
 var kindLine = regexp.MustCompile(`(?im)(^|[\s{,])["']?kind["']?\s*:\s*["']?(` + strings.Join(fleetfile.KindNames(), "|") + `)\b`)

@@ -9,8 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"syscall"
-
-	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // occupant is what is at a path, in the words of an error.
@@ -139,7 +137,7 @@ func recognize(head []byte) occupant {
 		return snapshot
 	}
 
-	text := textfile.KeyText(head)
+	text := bytes.ReplaceAll(head, []byte{0}, nil) // keys are ASCII, so this finds them in UTF-16 and UTF-32 too
 	for _, k := range keyPatterns {
 		if k.pattern.Match(text) {
 			return k.key
