@@ -68,5 +68,9 @@ func (n *Node) openBackupTarget(ctx context.Context, b *fsm.BackupSchedule) (bac
 	if err != nil {
 		return nil, fmt.Errorf("secret %s cannot be decrypted; set it again", b.S3.Secret)
 	}
-	return backuptarget.NewBucket(b.S3, strings.TrimSpace(string(textfile.KeyText(key))))
+	text, err := textfile.KeyText(key, b.S3.Secret)
+	if err != nil {
+		return nil, fmt.Errorf("secret %s cannot be read: %s, and set the secret again", b.S3.Secret, textfile.Reason(err))
+	}
+	return backuptarget.NewBucket(b.S3, strings.TrimSpace(string(text)))
 }

@@ -73,7 +73,12 @@ func (s *Sender) urlIn(ctx context.Context, state *fsm.State, secret string) (st
 		return "", fsm.Errorf(fsm.Conflict, "secret", secret, "cannot be decrypted").WithHint(hint, secret)
 	}
 
-	text := strings.TrimSpace(string(textfile.KeyText(value))) // editors add a byte order mark and a newline
+	value, err = textfile.KeyText(value, secret)
+	if err != nil {
+		return "", fsm.Errorf(fsm.Invalid, "secret", secret, "cannot be read: %s", textfile.Reason(err)).WithHint(hint, secret)
+	}
+
+	text := strings.TrimSpace(string(value)) // editors add a newline
 	u, err := url.Parse(text)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || strings.ContainsFunc(text, unicode.IsSpace) {
 		return "", fsm.Errorf(fsm.Invalid, "secret", secret, "does not hold an http:// or https:// URL").WithHint(hint, secret)

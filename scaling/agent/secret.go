@@ -145,5 +145,5 @@ func errNotAVariable(secret, variable string, value []byte) error {
 	if textfile.IsUTF16(value) {
 		return fsm.Errorf(fsm.Invalid, "secret", secret, "looks like UTF-16, so it cannot be passed as variable %s; save it as UTF-8 and set the secret again", variable)
 	}
-	return fsm.Errorf(fsm.Invalid, "secret", secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", variable)
+	return fsm.Errorf(fsm.Invalid, "secret", secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file, or, if it is text, save it as UTF-8 and set the secret again", variable)
 }

@@ -46,7 +46,10 @@ func (in *Input) ReadValue(path string) ([]byte, error) {
 // ReadKey returns the text of a file with a key or with certificates; - stands for standard input.
 func (in *Input) ReadKey(path string) ([]byte, error) {
 	value, err := in.ReadValue(path)
-	return textfile.KeyText(value), err
+	if err != nil {
+		return nil, err
+	}
+	return textfile.KeyText(value, InputName(path))
 }
 
 // CheckArchiveAndKey refuses a recovery key in the place of a backup or snapshot, and the reverse.

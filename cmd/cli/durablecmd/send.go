@@ -142,12 +142,16 @@ func (f *sendFlags) completeRequest(in *command.Input) (err error) {
 		return nil
 	}
 
-	body = textfile.KeyText(body) // as PowerShell writes it
-	if !json.Valid(body) {
-		return exit.Usagef("the body is not valid JSON").WithHint("for another type, add --header 'Content-Type: text/plain'")
+	const hint = "for another type, add --header 'Content-Type: text/plain'"
+	text, decodeErr := textfile.KeyText(body, "") // as PowerShell writes it
+	if decodeErr != nil {
+		return exit.Usagef("the body is not valid JSON: %v", decodeErr).WithHint(hint)
+	}
+	if !json.Valid(text) {
+		return exit.Usagef("the body is not valid JSON").WithHint(hint)
 	}
 	f.request.Headers["Content-Type"] = "application/json"
-	f.request.Base64 = base64.StdEncoding.EncodeToString(body)
+	f.request.Base64 = base64.StdEncoding.EncodeToString(text)
 	return nil
 }
 

@@ -87,7 +87,7 @@ func Check(value []byte) (warning string, err error) {
 func read(value []byte) (entries []entry, err error) {
 	text, err := textfile.Read(bytes.NewReader(value), "the value", fsm.MaxSecret)
 	if err != nil {
-		return nil, errors.New("it is not text; write lines of USER:PASSWORD")
+		return nil, errors.New(textfile.Reason(err))
 	}
 
 	seen := map[string]bool{}

@@ -37,6 +37,8 @@ func TestSpellingsOfOneFile(t *testing.T) {
 
 func TestRefusalsQuoteNothing(t *testing.T) {
 	for text, want := range map[string]string{
+		"a\x00:\x00b\x00":               "UTF-16 without a byte order mark",
+		"a:b\nc:hunter2\xe9":            "line 2: the text is not UTF-8",
 		"# hunter2\n":                   "has no line",
 		"a:b\r\nhunter2\r\n":            "line 2 is not USER:PASSWORD",
 		"hunter2:":                      "line 1 is not USER:PASSWORD",

@@ -37,42 +37,29 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return Read(f, path, limit)
 }
 
-// ReadKeyFile is ReadFile for keys, tokens and certificates. Their formats ignore comments and
-// are checked by their parsers, so bytes that are not UTF-8 pass unchanged. A file
-// with a NUL in its first two bytes is refused: it is in an encoding that no parser would name.
+// ReadKeyFile is ReadFile for keys, tokens and certificates. It converts as [KeyText] does.
 func ReadKeyFile(path string, limit int64) ([]byte, error) {
 	value, err := ReadValueFile(path, limit)
 	if err != nil {
 		return nil, err
 	}
-
-	text, err := keyText(value, path)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.IndexByte(text[:min(2, len(text))], 0) >= 0 {
-		return nil, &Error{Name: path, Line: 1, Cause: hasNUL, Remedy: saveAsUTF8}
-	}
-	return text, nil
+	return KeyText(value, path)
 }
 
-// KeyText converts a secret that Paceline itself parses, such as a login or a certificate, as
-// ReadKeyFile converts a file. What cannot be converted is returned as it is.
-func KeyText(value []byte) []byte {
-	text, err := keyText(value, "")
-	if err != nil {
-		return value
-	}
-	return text
-}
-
-func keyText(value []byte, name string) ([]byte, error) {
+// KeyText converts a secret that Paceline itself parses, such as a login or a certificate. Such
+// formats ignore comments and are checked by their parsers, so bytes that are not UTF-8 pass
+// unchanged. A NUL in the first two bytes is refused, because no parser would name the encoding
+// as the cause. Errors call the value by its name, and quote none of it.
+func KeyText(value []byte, name string) ([]byte, error) {
 	r := NewReader(bytes.NewReader(value), name, 0, 0)
 	r.KeepInvalid = true
 
 	text, err := r.ReadAll()
 	if err != nil {
 		return nil, err
+	}
+	if bytes.IndexByte(text[:min(2, len(text))], 0) >= 0 {
+		return nil, &Error{Name: name, Line: 1, Cause: hasNUL, Remedy: saveAsUTF8}
 	}
 
 	// Joined files, such as a certificate and its chain, have a byte order mark each. PEM would skip the block after one.

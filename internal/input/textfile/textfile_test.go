@@ -140,6 +140,10 @@ func TestKeyFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		if got, err := textfile.KeyText([]byte(c.in), ""); string(got) != c.want || (err == nil) != (c.wantErr == "") {
+			t.Errorf("%q as a value: got %q, %v; want %q, %s", c.in, got, err, c.want, c.wantErr)
+		}
+
 		got, err := textfile.ReadKeyFile(path, 64)
 		if string(got) != c.want || (err == nil) != (c.wantErr == "") || (err != nil && !strings.HasPrefix(textfile.Reason(err), c.wantErr)) {
 			t.Errorf("%q: got %q, %v; want %q, %s", c.in, got, err, c.want, c.wantErr)

@@ -159,7 +159,12 @@ func (w *worker) openEABKey(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	macKey := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(strings.TrimSpace(string(textfile.KeyText(value))))
+	text, err := textfile.KeyText(value, "the key of the external account binding")
+	if err != nil {
+		return "", settingsError{err}
+	}
+
+	macKey := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(strings.TrimSpace(string(text)))
 	if _, err := base64.RawURLEncoding.DecodeString(macKey); err != nil {
 		return "", settingsError{errors.New("the key of the external account binding is not base64url")}
 	}

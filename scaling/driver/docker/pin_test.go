@@ -42,6 +42,7 @@ func TestErrorsDoNotQuoteTheLogin(t *testing.T) {
 
 	for login, says := range map[string]string{
 		"ci:hunter22\n":        "got [secret] with the password [secret]",
+		"c\x00:\x00h\x00":      "UTF-16 without a byte order mark",
 		"hunter22":             "is not USER:PASSWORD",
 		`{"auths":"hunter22"}`: "is not USER:PASSWORD",
 	} {

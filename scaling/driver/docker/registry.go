@@ -30,7 +30,12 @@ func credentialsFor(ref imageRef, login string) (credentials, error) {
 		return credentials{}, nil
 	}
 
-	login = strings.TrimRight(string(textfile.KeyText([]byte(login))), "\r\n")
+	text, err := textfile.KeyText([]byte(login), "")
+	if err != nil {
+		return credentials{}, fsm.Errorf(fsm.Invalid, "image", ref.Name, "has a registry secret that cannot be read: %v, and store it with `paceline secret set`", err)
+	}
+
+	login = strings.TrimRight(string(text), "\r\n")
 	user, password, _ := strings.Cut(login, ":")
 	if user == "" || password == "" || strings.ContainsAny(user, "\r\n\"{") {
 		return credentials{}, fsm.Errorf(fsm.Invalid, "image", ref.Name, "has a registry secret that is not USER:PASSWORD; store it in that form with `paceline secret set`")
