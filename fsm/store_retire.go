@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // StoreWitness is a store that was serving when it was asked, so it has read and checked its whole log.
 type StoreWitness struct {
@@ -25,40 +21,6 @@ type LastCopies struct {
 
 // None reports whether confirmed stores have all that the node's store may have.
 func (l LastCopies) None() bool { return len(l.Keyspaces)+len(l.Multi)+len(l.Unconfirmed) == 0 }
-
-// Advice tells an operator what to do about a damaged store that is not replaced. dir is its directory on the node.
-func (l LastCopies) Advice(node, dir string) string {
-	var steps []string
-	if len(l.Unconfirmed) > 0 {
-		steps = append(steps, "the other copies of some shards are on "+strings.Join(l.Unconfirmed, ", ")+
-			", whose stores do not respond: bring those back first")
-	}
-	if len(l.Keyspaces) > 0 {
-		steps = append(steps, "it may hold the last copy of shards of keyspace "+strings.Join(l.Keyspaces, ", "))
-	}
-	if len(l.Multi) > 0 {
-		steps = append(steps, "it may hold recent writes to keyspace "+strings.Join(l.Multi, ", ")+" that had not reached another replica")
-	}
-
-	if len(l.Keyspaces)+len(l.Multi) == 0 {
-		steps = append(steps, "the store then repairs itself. If they are lost too, give up the data")
-	} else {
-		steps = append(steps, "to go on without that data")
-	}
-
-	quoted := "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-	advice := fmt.Sprintf("%s: on node %s run `mv %s %s.damaged-$(date +%%s)` (the node can keep running)", strings.Join(steps, "; "), node, quoted, quoted)
-	for _, keyspace := range l.Keyspaces {
-		advice += ", then `paceline keyspace recover " + keyspace + " --accept-loss`"
-	}
-	if len(l.Unconfirmed) > 0 {
-		advice += ", then follow `paceline status`"
-	}
-	if len(l.Keyspaces) > 0 {
-		advice += "; those shards may come back EMPTY, so restore their keys from a backup"
-	}
-	return advice
-}
 
 // LastCopiesOn returns what may be lost with the files of a node's store, if only the confirmed stores count. Damaged
 // files do not say which store they are, so the stores that no node has count as this node's, too.

@@ -1,8 +1,8 @@
 package fsm_test
 
 import (
+	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -95,24 +95,24 @@ func TestRetiredStoreCannotJoinLate(t *testing.T) {
 }
 
 func TestLastCopiesAreNotRetired(t *testing.T) {
-	expect := func(c retiring, node, advice string) {
+	expect := func(c retiring, node string, want fsm.LastCopies) {
 		t.Helper()
 		cmd := c.retire(node, "n1", "n2", "n3")
 		c.refuses(fsm.Conflict, cmd)
 
 		last := c.State().LastCopiesOn(node, func(s *fsm.Store) bool { return cmd.Confirms(c.State(), s) })
-		if got := last.Advice(node, "/data/store"); !strings.Contains(got, advice) {
-			t.Errorf("the advice is %q, want %q in it", got, advice)
+		if !reflect.DeepEqual(last, want) {
+			t.Errorf("the last copies are %+v, want %+v", last, want)
 		}
 	}
 
 	single := newRetiring(t, fsm.Keyspace{}, "n1")
-	expect(single, "n1", "`paceline keyspace recover orders --accept-loss`")
+	expect(single, "n1", fsm.LastCopies{Keyspaces: []string{"orders"}})
 
 	single.must(fsm.AttachStore{Node: "n1", Incarnation: 1, Store: "new", Process: 2}) // the old files may have been put back
-	expect(single, "n1", "keyspace orders")
+	expect(single, "n1", fsm.LastCopies{Keyspaces: []string{"orders"}})
 
-	expect(newRetiring(t, fsm.Keyspace{Replication: fsm.Multi}, "n1", "n2", "n3"), "n1", "writes to keyspace orders")
+	expect(newRetiring(t, fsm.Keyspace{Replication: fsm.Multi}, "n1", "n2", "n3"), "n1", fsm.LastCopies{Multi: []string{"orders"}})
 
 	cache := newRetiring(t, fsm.Keyspace{InMemory: true}, "n1")
 	cache.must(cache.retire("n1"))
