@@ -63,8 +63,7 @@ func takeInventory() *inventory {
 func (inv *inventory) addTables(owner reflect.Type) {
 	for field := range owner.Fields() {
 		if strings.HasPrefix(field.Type.Name(), "Table[") {
-			get, _ := reflect.PointerTo(field.Type).MethodByName("Get")
-			inv.addType(get.Type.Out(0))
+			inv.addType(field.Type.Field(0).Type.Elem()) // the field is a [0]*T
 		}
 	}
 }

@@ -82,3 +82,32 @@ func TestCostOfAWrite(t *testing.T) {
 		}
 	}
 }
+
+func TestReadsDoNotAllocate(t *testing.T) {
+	groups := &filled(t, 3).State().Groups
+	name := groups.Keys("")[0]
+
+	rows := 0
+	allocations := testing.AllocsPerRun(10, func() {
+		rows = 0
+		if _, exists := groups.Get(name); exists && groups.Has(name) {
+			rows++
+		}
+		for range groups.All() {
+			rows++
+		}
+		for range groups.From(name) {
+			rows++
+		}
+		for range groups.Prefix("") {
+			rows++
+		}
+		for range groups.Backward("") {
+			rows++
+		}
+	})
+
+	if want := 1 + 4*groups.Len(); rows != want || allocations > 0 {
+		t.Errorf("read %d rows with %.0f allocations, want %d with none", rows, allocations, want)
+	}
+}

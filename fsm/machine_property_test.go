@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -361,11 +363,8 @@ func TestEveryTableIsKept(t *testing.T) {
 	names := fsm.TableNames(fsm.NewState())
 	fields := 0
 	for _, field := range slices.Concat(reflect.VisibleFields(reflect.TypeFor[fsm.State]()), reflect.VisibleFields(reflect.TypeFor[affinity.Store]())) {
-		// What has a name and a length is a table.
-		ptr := reflect.PointerTo(field.Type)
-		_, named := ptr.MethodByName("Name")
-		_, counted := ptr.MethodByName("Len")
-		if named && counted {
+		embedsRows := reflect.PointerTo(field.Type).Implements(reflect.TypeFor[table.Any]())
+		if embedsRows || strings.HasPrefix(field.Type.Name(), "Table[") {
 			fields++
 		}
 	}

@@ -11,9 +11,13 @@ import (
 // routeIndex finds groups by the hosts of their services, so that a new service is not compared with all others.
 // It saves a scan and never changes a result, so it is neither hashed nor saved. The zero value means not known.
 type routeIndex struct {
-	keys   *btree.Map[string, struct{}] // see routeKeys; never changed once it is in a state
-	groups uint64                       // the digest of the groups that keys describes
+	// keys is a *routeTree of [routeKeys], which never changes once it is in a state. If the field had that
+	// type, each package that sees the state would compile the B-tree's generic methods again.
+	keys   any
+	groups uint64 // the digest of the groups that keys describes
 }
+
+type routeTree = btree.Map[string, struct{}]
 
 // anyHost stands in the index for a service that takes requests whatever their host.
 const anyHost = ""
@@ -56,13 +60,13 @@ func (tx *Tx) indexRoutes() {
 }
 
 func newRouteIndex(groups *Table[Group]) routeIndex {
-	x := routeIndex{keys: new(btree.Map[string, struct{}]), groups: groups.Digest()}
+	keys := new(routeTree)
 	for _, g := range groups.All() {
 		for _, key := range routeKeys(g) {
-			x.keys.Set(key, struct{}{})
+			keys.Set(key, struct{}{})
 		}
 	}
-	return x
+	return routeIndex{keys: keys, groups: groups.Digest()}
 }
 
 // replace exchanges a group's keys in a copy of the tree.
@@ -71,20 +75,21 @@ func (x *routeIndex) replace(before, after []string) {
 		return
 	}
 
-	header := *x.keys // Copy writes to the header, which other states share
-	x.keys = header.Copy()
+	header := *x.keys.(*routeTree) // Copy writes to the header, which other states share
+	keys := header.Copy()
 	for _, key := range before {
-		x.keys.Delete(key)
+		keys.Delete(key)
 	}
 	for _, key := range after {
-		x.keys.Set(key, struct{}{})
+		keys.Set(key, struct{}{})
 	}
+	x.keys = keys
 }
 
 // appendGroups appends the names of the groups that have a host.
 func (x *routeIndex) appendGroups(names []string, host string) []string {
 	prefix := host + " "
-	x.keys.Ascend(prefix, func(key string, _ struct{}) bool {
+	x.keys.(*routeTree).Ascend(prefix, func(key string, _ struct{}) bool {
 		name, hasHost := strings.CutPrefix(key, prefix)
 		if hasHost {
 			names = append(names, name)

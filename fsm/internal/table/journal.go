@@ -108,7 +108,7 @@ func (t *Rows) replace(generation uint64, key string, now *row) Change {
 
 // Delete removes a row, if it is there, and records the change.
 func (t *Rows) Delete(j Journal, key string) {
-	if _, has := t.rows.Get(key); has {
+	if _, has := treeOf(t).Get(key); has {
 		t.own(j.Generation)
 		j.Record(Change{Table: t.spec.name, Key: key, spec: t.spec, before: t.remove(key)})
 	}
@@ -157,7 +157,7 @@ func (t *Rows) Undo(c Change) {
 
 // WriteRows implements [Any].
 func (t *Rows) WriteRows(write func(raw string) error) (err error) {
-	t.rows.Scan(func(_ string, r *row) bool {
+	treeOf(t).Scan(func(_ string, r *row) bool {
 		err = write(t.spec.text(r))
 		return err == nil
 	})
@@ -180,7 +180,7 @@ func (t *Rows) ReadRow(j Journal, live Any, raw []byte) error {
 	key := t.spec.key(v)
 	now := t.spec.encode(key, v)
 	if r := t.spec.revision(v); live != nil && r != nil && !t.spec.archive {
-		have, ok := live.(*Rows).rows.Get(key)
+		have, ok := treeOf(live.(*Rows)).Get(key)
 		if !ok || t.spec.sumOf(key, have) != t.spec.sumOf(key, now) {
 			*j.Revision++
 			*r = *j.Revision
