@@ -34,7 +34,7 @@ type Volumes interface {
 	LockDirectory(ctx context.Context, id volumes.Identity) (unlock func(), err error)
 	Prefetch(ctx context.Context, group string, r fsm.Release) error
 	CopierOf(vs *fsm.VolumeSet) volumes.Copier
-	ListClosed(ctx context.Context, ids ...volume.Identity)
+	ListClosed(ctx context.Context, ids ...volumes.Identity)
 	SetProgress(group string, p client.VolumeProgress)
 }
 
