@@ -15,6 +15,9 @@ var adviceToEmpty = regexp.MustCompile(`(?i)(never |not )?\b(?:(?:empty|wipe) (?
 	`empty(?: it)?,? except for .?volumes|an empty --data-dir|rm -rf? /var/lib/paceline)`)
 
 const (
+	guidesDir    = "docs"
+	referenceDir = "docs/reference"
+
 	// errorCatalog has lines of the form "stored text => shown text". The stored texts, which are those of fsm, never change.
 	errorCatalog = "internal/text/errtext/catalog.txt"
 	moveInstead  = "a data directory may have the only copy of something; advise moving its files, as cluster/remedies.go does"
@@ -25,7 +28,7 @@ func checkAdviceToEmpty(c *checker, p *Package) {
 	if p == c.Packages[0] {
 		checkAdviceInTexts(c)
 	}
-	if within(p.Dir, fsmDir) || within(p.Dir, "internal/testing") {
+	if within(p.Dir, fsmDir) || within(p.Dir, testTools) {
 		return
 	}
 
@@ -40,8 +43,8 @@ func checkAdviceToEmpty(c *checker, p *Package) {
 
 func checkAdviceInTexts(c *checker) {
 	root := os.DirFS(c.Root)
-	guides, _ := fs.Glob(root, "docs/*.md") // the patterns are valid
-	reference, _ := fs.Glob(root, "docs/reference/*.md")
+	guides, _ := fs.Glob(root, guidesDir+"/*.md") // the patterns are valid
+	reference, _ := fs.Glob(root, referenceDir+"/*.md")
 
 	for _, name := range append(append(guides, reference...), errorCatalog) {
 		text, err := fs.ReadFile(root, name)

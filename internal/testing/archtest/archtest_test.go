@@ -26,6 +26,26 @@ func TestRepository(t *testing.T) {
 	for _, v := range tree.Check() {
 		t.Error(v)
 	}
+	for _, name := range tree.MissingPaths() {
+		t.Errorf("%s does not exist, but a rule or ratchet.txt names it", name)
+	}
+}
+
+// TestMissingPaths checks that a path of a rule or of the ratchet is reported until it exists.
+func TestMissingPaths(t *testing.T) {
+	root := t.TempDir()
+	write(t, root, archtest.RatchetFile, "mixed-operators a/old.go 2\n")
+
+	for _, name := range []string{"a/old.go", "keyvalue/store", "cmd/cli/volumecmd", "fsm/access_reach.go", "scaling/driver/docker", ".ci/run"} {
+		if !slices.Contains(load(t, root).MissingPaths(), name) {
+			t.Errorf("%s is not reported", name)
+		}
+
+		write(t, root, name, "package a\n")
+		if slices.Contains(load(t, root).MissingPaths(), name) {
+			t.Errorf("%s is reported although it exists", name)
+		}
+	}
 }
 
 // TestRepositoryIsSeen guards against a loader that finds nothing.
@@ -106,6 +126,7 @@ func TestSizes(t *testing.T) {
 		{"func-size", "a/a_test.go", test + body(100), test + body(101)},
 		{"func-size", "a/gen.go", generated + body(900), ""},
 		{"main-size", "cmd/a/main.go", "package main\n" + body(40), "package main\n" + body(41)},
+		{"main-size", "cmd/cli/main.go", "package cli\n" + body(41), ""},
 		{"main-size", "cmd/a/verbs.go", "package main\n" + body(41), ""},
 		{"design", "a/a.go", "package a\n" + lines(298), "package a\n" + lines(299)},
 	}

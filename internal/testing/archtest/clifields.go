@@ -4,7 +4,7 @@ import "go/ast"
 
 // checkCLIFields reports the calls that print fields past output.Printf, in any package of the CLI.
 func checkCLIFields(c *checker, p *Package) {
-	if !within(p.Dir, "cmd/cli") {
+	if !within(p.Dir, cliDir) {
 		return
 	}
 

@@ -23,14 +23,14 @@ var topicImports = map[string][]string{
 
 // checkCLITopics reports imports between the CLI's packages that the tables above do not allow, and flags that a topic offers to others.
 func checkCLITopics(c *checker, p *Package) {
-	name, isInCLI := strings.CutPrefix(p.Dir, "cmd/cli/")
+	name, isInCLI := strings.CutPrefix(p.Dir, cliDir+"/")
 	if !isInCLI {
 		return
 	}
 
 	for _, f := range p.sources() {
 		importsOf(f, func(spec *ast.ImportSpec, path string) {
-			imported, isInCLI := strings.CutPrefix(path, Module+"/internal/cli/")
+			imported, isInCLI := strings.CutPrefix(path, Module+"/"+cliDir+"/")
 			if isInCLI && !cliMayImport(name, imported) {
 				c.report(f, spec.Pos(), "%s must not import %s; move the shared code into the core (see cmd/cli/DESIGN.md)", name, imported)
 			}

@@ -5,15 +5,18 @@ import (
 	"slices"
 )
 
-const durablePackage = Module + "/internal/sys/durable"
+const (
+	durableDir     = "internal/sys/durable"
+	durablePackage = Module + "/" + durableDir
+)
 
 // ownWriters are the directories that may create and rename files themselves.
 var ownWriters = []string{
-	"internal/sys/durable", "internal/sys/userfile",
+	durableDir, "internal/sys/userfile",
 	// Logs and databases.
 	"cluster/wal", "monitoring/audit", "scaling/instance/instancelog", "routing/accesslog", "scaling/history",
 	// Tools, examples, and the scratch files of demos.
-	"bench", "e2e", "examples", "tools", testTools, fsmTest, "cmd/app/demo", "scaling/pool/provider/local",
+	"bench", "e2e", "examples", "tools", testTools, "cmd/app/demo", "scaling/pool/provider/local",
 }
 
 // namedPathWriters are the layers whose paths come from users.

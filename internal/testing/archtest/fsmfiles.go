@@ -18,7 +18,7 @@ var fsmTopics = []string{
 
 // checkFSMFileTopics reports each file of package fsm that is not named TOPIC.go or TOPIC_part.go.
 func checkFSMFileTopics(c *checker, p *Package) {
-	if p.Dir != "fsm" {
+	if p.Dir != fsmDir {
 		return
 	}
 

@@ -7,6 +7,11 @@ import (
 	"strings"
 )
 
+const (
+	egressDir = testTools + "/egress"
+	mainDir   = programsDir + "/paceline"
+)
+
 // portFinder matches the name of a function that looks for a port or an address.
 var portFinder = regexp.MustCompile(`(?i)(free|unused|pick|find).*(port|addr|ip$)`)
 
@@ -44,7 +49,7 @@ func harnessJob(f *File, decl ast.Decl) string {
 		switch n := n.(type) {
 		case *ast.CallExpr:
 			method, isSelector := n.Fun.(*ast.SelectorExpr)
-			_, isProxy := selectorOf(n.Fun, importName(f, Module+"/"+testTools+"/egress"))
+			_, isProxy := selectorOf(n.Fun, importName(f, Module+"/"+egressDir))
 			if isSelector && !isProxy && method.Sel.Name == "Start" && len(n.Args) == 0 {
 				has["start"] = true
 			}
@@ -59,7 +64,7 @@ func harnessJob(f *File, decl ast.Decl) string {
 	switch {
 	case isFunc && has["listen"] && portFinder.MatchString(fn.Name.Name) && !strings.HasPrefix(fn.Name.Name, "Test"):
 		return "it looks for a free port"
-	case has["command"] && has[`"build"`] && has[`"cmd/paceline"`]:
+	case has["command"] && has[`"build"`] && has[strconv.Quote(mainDir)]:
 		return "it builds the binary"
 	case has["command"] && has["start"] && (has[`"agent"`] || has[`"dev"`]):
 		return "it starts an agent"

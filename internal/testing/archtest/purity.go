@@ -11,7 +11,7 @@ import (
 // fsmDir is the package whose code must be deterministic, with all packages below it.
 const fsmDir = "fsm"
 
-// frozenDir is the one package outside fsmDir that the replicated state imports. Other layers need it too.
+// frozenDir quotes texts alike with every version of Go.
 const frozenDir = "fsm/frozen"
 
 // impureImports are what the replicated state must not reach: the machine it
@@ -35,7 +35,7 @@ var clockCalls = []string{
 func checkFSMImports(c *checker, p *Package) {
 	for _, f := range fsmSources(p) {
 		importsOf(f, func(spec *ast.ImportSpec, name string) {
-			if dir, is := ours(name); is && !within(dir, fsmDir) && dir != frozenDir {
+			if dir, is := ours(name); is && !within(dir, fsmDir) {
 				c.report(f, spec.Pos(), "the replicated state must not import %s", name)
 			}
 			if slices.Contains(pureImports, name) {
@@ -79,7 +79,7 @@ func checkFSMGoroutines(c *checker, p *Package) {
 
 // fsmSources are the files that the purity rules look at.
 func fsmSources(p *Package) []*File {
-	if !within(p.Dir, fsmDir) && p.Dir != frozenDir {
+	if !within(p.Dir, fsmDir) {
 		return nil
 	}
 	return p.sources()

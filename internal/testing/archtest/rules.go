@@ -29,8 +29,10 @@ const designFrom = 300
 // Rules lists every rule.
 func Rules() []Rule {
 	return []Rule{
+		{Name: "picture", check: checkPicture,
+			Why: "an import against the order of the folders makes a cycle of responsibilities"},
 		{Name: "imports", check: checkImports,
-			Why: "an arrow against the layers makes a cycle of responsibilities"},
+			Why: "the order of the folders alone would let clients depend on the inside of a node"},
 		{Name: "external-imports", check: checkExternalImports,
 			Why: "a library that only one layer knows can be replaced there"},
 		{Name: "store-hook", check: checkStoreHook,

@@ -48,9 +48,16 @@ func checkFuncSize(c *checker, p *Package) {
 	}
 }
 
+// programsDir has the main packages of the product, among others.
+const programsDir = "cmd"
+
 func checkMainSize(c *checker, p *Package) {
+	if !within(p.Dir, programsDir) || p.name() != "main" {
+		return
+	}
+
 	for _, f := range p.sources() {
-		if !within(p.Dir, "cmd") || path.Base(f.Path) != "main.go" {
+		if path.Base(f.Path) != "main.go" {
 			continue
 		}
 		if n := countStatements(f.AST); n > maxMainStatements {

@@ -6,7 +6,7 @@ import (
 )
 
 // ownSpawners are the directories that may start processes themselves: all but the first never run inside a node.
-var ownSpawners = []string{"internal/sys/spawn", "bench", "e2e", "examples", "tools", testTools, fsmTest, "cmd/app/demo", "cmd/cli"}
+var ownSpawners = []string{"internal/sys/spawn", "bench", "e2e", "examples", "tools", testTools, "cmd/app/demo", "cmd/cli"}
 
 // commandStarts are the methods of exec.Cmd that fork.
 var commandStarts = []string{"Start", "Run", "Output", "CombinedOutput"}

@@ -6,9 +6,14 @@ import (
 	"strings"
 )
 
+const (
+	storeDir       = "keyvalue/store"
+	durableKeysDir = "durablekeys"
+)
+
 // checkStoreHook keeps durable keys out of the store's core. Only the files behind its hook, and the eraser, may import them.
 func checkStoreHook(c *checker, p *Package) {
-	if p.Dir != "keyvalue/store" {
+	if p.Dir != storeDir {
 		return
 	}
 
@@ -18,7 +23,7 @@ func checkStoreHook(c *checker, p *Package) {
 		}
 
 		importsOf(f, func(spec *ast.ImportSpec, imported string) {
-			if dir, isOurs := ours(imported); isOurs && within(dir, "durablekeys") {
+			if dir, isOurs := ours(imported); isOurs && within(dir, durableKeysDir) {
 				c.report(f, spec.Pos(), "the store's core must reach %s through its hook", dir)
 			}
 		})

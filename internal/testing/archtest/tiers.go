@@ -17,7 +17,10 @@ const (
 	ciScript   = ".ci/run"
 )
 
-const tierPackage = Module + "/" + testTools + "/tier"
+const (
+	tierDir     = testTools + "/tier"
+	tierPackage = Module + "/" + tierDir
+)
 
 // switchReads are the functions by which a test can learn how it was started, by package.
 var switchReads = map[string][]string{

@@ -26,6 +26,7 @@ type Tree struct {
 	// Packages are ordered by directory.
 	Packages []*Package
 
+	byDir   map[string]*Package
 	fset    *token.FileSet
 	ratchet map[debt]int
 }
@@ -77,8 +78,7 @@ var outputDirs = []string{"bin", "build", "dist", "data"}
 
 // Load parses every Go file below root.
 func Load(root string) (*Tree, error) {
-	t := &Tree{Root: root, fset: token.NewFileSet()}
-	byDir := map[string]*Package{}
+	t := &Tree{Root: root, byDir: map[string]*Package{}, fset: token.NewFileSet()}
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ func Load(root string) (*Tree, error) {
 		if path.Ext(d.Name()) != ".go" {
 			return nil
 		}
-		return t.add(byDir, name)
+		return t.add(name)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("load %s: %w", root, err)
@@ -100,8 +100,8 @@ func Load(root string) (*Tree, error) {
 	if t.ratchet, err = readRatchet(root); err != nil {
 		return nil, err
 	}
-	for _, dir := range slices.Sorted(maps.Keys(byDir)) {
-		t.Packages = append(t.Packages, byDir[dir])
+	for _, dir := range slices.Sorted(maps.Keys(t.byDir)) {
+		t.Packages = append(t.Packages, t.byDir[dir])
 	}
 	return t, nil
 }
@@ -114,7 +114,7 @@ func skipped(root, name string) bool {
 }
 
 // add parses one file into the package of its directory.
-func (t *Tree) add(byDir map[string]*Package, name string) error {
+func (t *Tree) add(name string) error {
 	src, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -136,13 +136,13 @@ func (t *Tree) add(byDir map[string]*Package, name string) error {
 	}
 	f.waivers = t.waiversOf(f)
 	dir := path.Dir(rel)
-	p := byDir[dir]
+	p := t.byDir[dir]
 	if p == nil {
 		p = &Package{Dir: dir}
 		if p.Design, err = os.ReadFile(filepath.Join(filepath.Dir(name), "DESIGN.md")); err != nil && !os.IsNotExist(err) {
 			return err
 		}
-		byDir[dir] = p
+		t.byDir[dir] = p
 	}
 	p.Files = append(p.Files, f)
 	return nil
@@ -239,5 +239,9 @@ func (p *Package) name() string {
 
 // isTestHelper reports whether the package exists for the tests of others.
 func (p *Package) isTestHelper() bool {
-	return p.name() == "fake" || (strings.HasSuffix(p.name(), "test") && p.name() != "backtest")
+	return isTestHelperName(p.name())
+}
+
+func isTestHelperName(name string) bool {
+	return name == "fake" || (strings.HasSuffix(name, "test") && name != "backtest")
 }

@@ -1,5 +1,6 @@
 package client
 
 import (
-	_ "github.com/pacelinehq/paceline/httpapi"
+	_ "github.com/pacelinehq/paceline/internal/input/yamlfile"
+	_ "github.com/prometheus/client_golang/prometheus"
 )

@@ -1,6 +1,3 @@
 package scaling
 
-import (
-	_ "github.com/pacelinehq/paceline/cluster"
-	_ "github.com/pacelinehq/paceline/routing"
-)
+import _ "github.com/pacelinehq/paceline/cluster"

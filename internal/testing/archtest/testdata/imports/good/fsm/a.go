@@ -1,5 +1,3 @@
 package fsm
 
-import (
-	_ "fmt"
-)
+import _ "github.com/tidwall/btree"

@@ -1,5 +1,6 @@
 package cli
 
 import (
+	_ "github.com/pacelinehq/paceline/backup"
 	_ "github.com/pacelinehq/paceline/httpapi"
 )

@@ -1,5 +1,3 @@
 package demo
 
-import (
-	_ "github.com/pacelinehq/paceline/cmd/node"
-)
+import _ "github.com/pacelinehq/paceline/cmd/node"

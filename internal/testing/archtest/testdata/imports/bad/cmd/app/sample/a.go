@@ -1,5 +1,3 @@
 package sample
 
-import (
-	_ "github.com/pacelinehq/paceline/fsm"
-)
+import _ "github.com/pacelinehq/paceline/fsm"

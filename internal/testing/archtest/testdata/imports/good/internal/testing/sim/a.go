@@ -2,5 +2,5 @@ package sim
 
 import (
 	_ "github.com/pacelinehq/paceline/cluster"
-	_ "github.com/pacelinehq/paceline/cmd/node"
+	_ "github.com/pacelinehq/paceline/scaling/driver/fake"
 )

@@ -1,5 +1,0 @@
-package bench
-
-import (
-	_ "github.com/pacelinehq/paceline/fsm"
-)

@@ -1,6 +1,0 @@
-package cluster
-
-import (
-	_ "github.com/pacelinehq/paceline/fsm"
-	_ "github.com/pacelinehq/paceline/scaling"
-)

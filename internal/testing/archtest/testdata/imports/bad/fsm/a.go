@@ -1,5 +1,0 @@
-package fsm
-
-import (
-	_ "github.com/pacelinehq/paceline/cluster"
-)

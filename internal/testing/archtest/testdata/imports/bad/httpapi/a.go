@@ -1,6 +1,0 @@
-package httpapi
-
-import (
-	_ "github.com/pacelinehq/paceline/cluster"
-	_ "github.com/pacelinehq/paceline/scaling"
-)

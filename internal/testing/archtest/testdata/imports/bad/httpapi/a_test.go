@@ -1,5 +1,0 @@
-package httpapi_test
-
-import (
-	_ "github.com/pacelinehq/paceline/cluster"
-)

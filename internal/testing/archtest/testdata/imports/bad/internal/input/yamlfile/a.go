@@ -1,0 +1,3 @@
+package yamlfile
+
+import _ "go.yaml.in/yaml/v3"

@@ -1,5 +1,0 @@
-package routing
-
-import (
-	_ "github.com/pacelinehq/paceline/cluster"
-)

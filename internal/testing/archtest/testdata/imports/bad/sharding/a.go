@@ -1,5 +1,0 @@
-package sharding
-
-import (
-	_ "github.com/pacelinehq/paceline/scaling"
-)

@@ -1,0 +1,3 @@
+package archive
+
+import _ "github.com/pacelinehq/paceline/cluster/peer"

@@ -1,5 +1,0 @@
-package demo
-
-import (
-	_ "github.com/pacelinehq/paceline/client"
-)

@@ -1,0 +1,3 @@
+package fsm_test
+
+import _ "pgregory.net/rapid"

@@ -1,0 +1,3 @@
+package cmd
+
+import _ "github.com/pacelinehq/paceline/unknown"

@@ -1,0 +1,3 @@
+package sub
+
+import _ "github.com/pacelinehq/paceline/scaling"

@@ -1,0 +1,6 @@
+package scaling
+
+import (
+	_ "github.com/pacelinehq/paceline/fsm"
+	_ "github.com/pacelinehq/paceline/routing"
+)

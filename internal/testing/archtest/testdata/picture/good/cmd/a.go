@@ -1,0 +1,6 @@
+package cmd
+
+import (
+	_ "github.com/pacelinehq/paceline/fsm"
+	_ "github.com/pacelinehq/paceline/routing"
+)

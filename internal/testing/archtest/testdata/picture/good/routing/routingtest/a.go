@@ -1,0 +1,3 @@
+package routingtest
+
+import _ "github.com/pacelinehq/paceline/cmd"
