@@ -13,7 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/scaling/deploy/permit"
-	"github.com/pacelinehq/paceline/scaling/placement"
 )
 
 // launchAttempts bounds the rounds of simultaneous launches. In each, at most one of a group or on a node succeeds.
@@ -126,7 +125,8 @@ func (h *Handlers) place(c *api.Call, s *fsm.State, req client.LaunchRequest, ch
 		return fsm.Launch{}, err
 	}
 
-	n, err := placement.Choose(s, placement.Request{Group: g, Template: t, Zone: req.Zone, Node: req.Node, Members: h.deps.Status().Members})
+	wanted := placement{Group: g, Template: t, Zone: req.Zone, Node: req.Node, Members: h.deps.Status().Members}
+	n, err := wanted.choose(s)
 	if err != nil {
 		return fsm.Launch{}, err
 	}

@@ -1,6 +1,4 @@
-// Package placement chooses the node for an instance that a user launches. It is pure, and only narrows
-// the choice of [scaling.Place], so naming a node bypasses none of the reconciler's rules.
-package placement
+package instanceapi
 
 import (
 	"slices"
@@ -14,8 +12,8 @@ import (
 // notChosen is the obstacle of all nodes but the named one.
 const notChosen = "is not the requested node"
 
-// Request is one instance to place.
-type Request struct {
+// placement is one instance to place.
+type placement struct {
 	Group    *fsm.Group
 	Template *fsm.Template
 	// Zone and Node narrow the choice unless they are empty.
@@ -24,8 +22,9 @@ type Request struct {
 	Members []client.Member
 }
 
-// Choose returns the best node, or why there is none.
-func Choose(s *fsm.State, r Request) (*fsm.Node, error) {
+// choose returns the best node, or why there is none. It only narrows the choice of [scaling.Place],
+// so naming a node bypasses none of the reconciler's rules.
+func (r placement) choose(s *fsm.State) (*fsm.Node, error) {
 	if err := r.check(s); err != nil {
 		return nil, err
 	}
@@ -49,7 +48,7 @@ func Choose(s *fsm.State, r Request) (*fsm.Node, error) {
 }
 
 // check refuses a zone or a node that the group does not select.
-func (r Request) check(s *fsm.State) error {
+func (r placement) check(s *fsm.State) error {
 	zones := r.Group.Zones
 	if r.Zone != "" && len(zones) > 0 && !slices.Contains(zones, r.Zone) {
 		return r.refuse("zone " + r.Zone + " is not among its zones (" + strings.Join(zones, ", ") + ")")
@@ -71,7 +70,7 @@ func (r Request) check(s *fsm.State) error {
 }
 
 // avoided returns the nodes to pass over, each with its obstacle.
-func (r Request) avoided(s *fsm.State) map[string]string {
+func (r placement) avoided(s *fsm.State) map[string]string {
 	avoid := map[string]string{}
 	for _, m := range r.Members {
 		if m.Status != "alive" {
@@ -87,7 +86,7 @@ func (r Request) avoided(s *fsm.State) map[string]string {
 	return avoid
 }
 
-func (r Request) refuse(reason string) error {
+func (r placement) refuse(reason string) error {
 	return fsm.Errorf(fsm.Conflict, "group", r.Group.Name, "cannot launch the instance: %s", reason).
 		WithHint("choose another node or zone, or add capacity; see: paceline node list -o wide")
 }
