@@ -98,7 +98,7 @@ func newSection(page, pageTitle string, subjects map[string]string, elements []E
 }
 
 func isGuide(page string) bool {
-	others := []string{"ARCHITECTURE", "BENCHMARKS", "testing", "upgrading-older"}
+	others := []string{"ARCHITECTURE", "BENCHMARKS", "testing"}
 	return !strings.HasPrefix(page, "reference/") && !slices.Contains(others, page)
 }
 
