@@ -81,14 +81,14 @@
       changed_when: false
 
     # It waits for a quorum and for the node's shards, and does nothing if the node runs this binary.
-    # A restart follows only if the node is stopped, or if the old or the new binary is 0.3.0 or earlier.
+    # A restart follows only if the node is stopped.
     - name: Upgrade the node in place
       ansible.builtin.command:
         cmd: /usr/local/bin/paceline upgrade -o json {{ paceline_upgrade_flags | default('') }}
       register: in_place
       when: newer.stdout_lines == ['/usr/local/bin/paceline']
       changed_when: in_place.rc == 0 and (in_place.stdout | from_json).upgraded
-      failed_when: in_place.rc not in [0, 4] and 'unknown command' not in in_place.stderr
+      failed_when: in_place.rc not in [0, 4]
 
     - name: Restart the node
       when: newer.stdout != "" and in_place.rc | default(4) != 0

@@ -25,10 +25,9 @@ groups:
           summary: "The cluster has no leader"
           description: "Autoscaling and instance replacement have stopped. Start the missing voters; see `paceline cluster status`."
       - alert: PacelineLeaderChangesOften
-        # Planned transfers do not count. Nodes of 0.4.0 do not export them.
+        # Planned transfers do not count.
         expr: >-
-          sum by (job) (increase(paceline_cluster_leader_gains_total[15m]) - increase(paceline_cluster_leader_transfers_total[15m])
-          or increase(paceline_cluster_leader_gains_total[15m])) > 4
+          sum by (job) (increase(paceline_cluster_leader_gains_total[15m]) - increase(paceline_cluster_leader_transfers_total[15m])) > 4
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing"

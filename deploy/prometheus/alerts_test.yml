@@ -25,6 +25,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'paceline_cluster_leader_gains_total', values: 0x20 1x9 1+1x30}
+      - {series: 'paceline_cluster_leader_transfers_total', values: 0x60}
       - *up
     promql_expr_test:
       - *quiet
