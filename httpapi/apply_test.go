@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
@@ -195,12 +194,6 @@ func TestRepeatedApplyDeletesOnce(t *testing.T) {
 	if !a.cluster.State().Keyspaces.Has("k") {
 		t.Error("the retry has deleted a new keyspace")
 	}
-}
-
-func TestApplyWaitsForTheUpgrade(t *testing.T) {
-	a := withKey(newServerOn(t, httpapitest.NewAt("n1", fsm.LevelCanaries-1)))
-	a.apply(503, "keyspace k {}")
-	problem(t, a.do("POST", "/v1/plan", files("keyspace k {}")), 503, fsm.Unavailable)
 }
 
 func TestPlanKnowsWhatWasTakenBack(t *testing.T) {

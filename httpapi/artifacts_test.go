@@ -10,7 +10,7 @@ import (
 
 func TestRestoreNamesADeletedArtifact(t *testing.T) {
 	a, digest := newAPI(t), "sha256:"+strings.Repeat("a", 64)
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelDeployments}, fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}})
+	a.cluster.Must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}})
 	save := func() string { return a.do("GET", "/v1/cluster/snapshot", "").Body.String() }
 	restore := func(snapshot string) string {
 		return a.do("PUT", "/v1/cluster/snapshot", snapshot, "Content-Type: application/octet-stream").Body.String()

@@ -19,7 +19,6 @@ const (
 
 func TestClientsCannotWriteACronsStatus(t *testing.T) {
 	a := newAPI(t)
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
 	created := want[fsm.Cron](t, a.do("PUT", cronPath, cronBody), http.StatusCreated)
 
 	patched := want[fsm.Cron](t, a.do("PATCH", cronPath, `{"overlap":true,"status":{"scheduledUntil":"1999-01-01T00:00:00Z"}}`), http.StatusOK)
@@ -30,7 +29,6 @@ func TestClientsCannotWriteACronsStatus(t *testing.T) {
 
 func TestARepeatedRequestRunsACronOnce(t *testing.T) {
 	a := newAPI(t)
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
 	want[fsm.Cron](t, a.do("PUT", cronPath, cronBody), http.StatusCreated)
 	for range 2 {
 		want[fsm.Run](t, a.do("POST", cronPath+"/run", "", "Idempotency-Key: a"), http.StatusAccepted)
@@ -42,16 +40,10 @@ func TestARepeatedRequestRunsACronOnce(t *testing.T) {
 	}
 }
 
-func TestCronsWaitForTheLastUpgrade(t *testing.T) {
-	a := newAPI(t)
-	a.cluster.Replace(httpapitest.NewAt("n1", fsm.LevelOperations-1).State())
-	problem(t, a.do("PUT", cronPath, cronBody), http.StatusServiceUnavailable, fsm.Unavailable)
-}
-
 func TestACronTakesTheRightToTheTemplate(t *testing.T) {
 	a := newClosed(t)
 	shop := a.makeToken(`{"name":"shop","role":"deployer","groups":["shop"]}`)
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web"}},
+	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web"}},
 		fsm.PutCron{Cron: fsm.Cron{Group: "shop", Name: "admins", At: "0 3 * * *", Command: []string{"/bin/true"}}})
 
 	problem(t, a.do("PUT", cronPath, cronBody, shop), http.StatusForbidden, fsm.Forbidden)
@@ -59,7 +51,7 @@ func TestACronTakesTheRightToTheTemplate(t *testing.T) {
 	problem(t, a.do("POST", "/v1/groups/shop/crons/admins/run", "", shop), http.StatusForbidden, fsm.Forbidden)
 }
 
-// Nodes of earlier releases know no names, so every kind stores the five fields, at every level.
+// Every kind stores the five fields of a named schedule.
 func TestNamesOfSchedulesAreStoredAsFields(t *testing.T) {
 	kinds := map[string]string{
 		cronPath:                        `{"at":%q,"command":["/bin/true"]}`,
@@ -71,24 +63,20 @@ func TestNamesOfSchedulesAreStoredAsFields(t *testing.T) {
 		"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", " @Daily ": "0 0 * * *",
 	}
 
-	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
-		a := newAPI(t)
-		a.cluster.Replace(httpapitest.NewAt("n1", level).State())
-		httpapitest.Web(a.cluster)
-		a.cluster.Secure()
+	a := newAPI(t)
+	a.cluster.Secure()
 
-		for path, body := range kinds {
-			for name, fields := range names {
-				res := a.do("PUT", path, fmt.Sprintf(body, name))
-				if res.Code >= http.StatusMultipleChoices || !strings.Contains(res.Body.String(), `"`+fields+`"`) {
-					t.Errorf("level %d, %s, %q: %d %s", level, path, name, res.Code, res.Body)
-				}
+	for path, body := range kinds {
+		for name, fields := range names {
+			res := a.do("PUT", path, fmt.Sprintf(body, name))
+			if res.Code >= http.StatusMultipleChoices || !strings.Contains(res.Body.String(), `"`+fields+`"`) {
+				t.Errorf("%s, %q: %d %s", path, name, res.Code, res.Body)
 			}
-			for _, name := range []string{"@reboot", "@every 5m", "@daily 3", "@"} {
-				res := a.do("PUT", path, fmt.Sprintf(body, name))
-				if res.Code != http.StatusUnprocessableEntity || !strings.Contains(res.Body.String(), "one of @hourly") {
-					t.Errorf("level %d, %s, %q: %d %s", level, path, name, res.Code, res.Body)
-				}
+		}
+		for _, name := range []string{"@reboot", "@every 5m", "@daily 3", "@"} {
+			res := a.do("PUT", path, fmt.Sprintf(body, name))
+			if res.Code != http.StatusUnprocessableEntity || !strings.Contains(res.Body.String(), "one of @hourly") {
+				t.Errorf("%s, %q: %d %s", path, name, res.Code, res.Body)
 			}
 		}
 	}

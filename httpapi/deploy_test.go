@@ -232,8 +232,3 @@ func TestDeployWithAScopedToken(t *testing.T) {
 		t.Errorf("Apply wrote a template out of reach: %v", err)
 	}
 }
-
-func TestDeployNeedsAnUpgradedCluster(t *testing.T) {
-	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelOperations-1))
-	problem(t, old.do("POST", deployShop, firstShop), http.StatusConflict, fsm.NotOffered)
-}

@@ -85,7 +85,7 @@ func TestInvalidRequestsToDurableKeys(t *testing.T) {
 }
 
 func TestARequestToDurableKeysNeedsTheirGroup(t *testing.T) {
-	a, scoped := newWithCopy(t, fsm.NewestLevel)
+	a, scoped := newWithCopy(t)
 	a.cluster.Template()
 	a.putDurableGroup("lots")
 	a.putDurableGroup("test-lots")

@@ -15,9 +15,9 @@ import (
 
 const shopGroup = "/v1/groups/shop"
 
-// apiAtLevel serves an empty cluster at a feature level.
-func apiAtLevel(t *testing.T, level int) *api {
-	c := httpapitest.NewAt("n1", level)
+// emptyAPI serves an empty cluster.
+func emptyAPI(t *testing.T) *api {
+	c := httpapitest.New("n1")
 	a := &api{t: t, cluster: c}
 	c.Must(cookieKey(1))
 	return a.start(httpapi.Config{Node: "n1", Cluster: c, Status: c.Status, Open: httpapitest.Open, WriteTimeout: patience})
@@ -87,18 +87,16 @@ func TestRejectedVersionReturnsOnlyByName(t *testing.T) {
 		}, 200, 3, false},
 	}
 
-	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
-		for how, reject := range rejections {
-			for _, way := range ways {
-				a := apiAtLevel(t, level)
-				a.beginSecondShop()
-				reject(a)
+	for how, reject := range rejections {
+		for _, way := range ways {
+			a := emptyAPI(t)
+			a.beginSecondShop()
+			reject(a)
 
-				w := way.send(a)
-				version, warns := a.shopRuns().Version, w.Header().Get(client.HeaderWarning) != ""
-				if w.Code != way.status || version != way.version || warns != way.warns {
-					t.Errorf("level %d, rollback %s, %s: status %d, version %d, warning %t: %s", level, how, way.name, w.Code, version, warns, w.Body)
-				}
+			w := way.send(a)
+			version, warns := a.shopRuns().Version, w.Header().Get(client.HeaderWarning) != ""
+			if w.Code != way.status || version != way.version || warns != way.warns {
+				t.Errorf("rollback %s, %s: status %d, version %d, warning %t: %s", how, way.name, w.Code, version, warns, w.Body)
 			}
 		}
 	}
@@ -111,7 +109,7 @@ func TestRejectionOutlastsRestarts(t *testing.T) {
 		a.advanceShop(fsm.RolloutRolledBack)
 	}
 	for how, reject := range map[string]func(*api){"automatic": rejections["automatic"], "by hand": rejections["by hand"], "after a restart": superseded} {
-		a := apiAtLevel(t, fsm.NewestLevel)
+		a := emptyAPI(t)
 		a.beginSecondShop()
 		reject(a)
 		for range 25 {
@@ -132,7 +130,7 @@ func TestRollbackOvertakesAWrite(t *testing.T) {
 		"PATCH": func(a *api) { a.do("PATCH", shopGroup, unnamed, newest) },
 		"apply": func(a *api) { a.applyOne("group", "shop", unnamed, false, newest) },
 	} {
-		a := apiAtLevel(t, fsm.NewestLevel)
+		a := emptyAPI(t)
 		a.beginSecondShop()
 		a.cluster.Refuse = func(fsm.Command) error {
 			a.cluster.Refuse = nil
@@ -149,7 +147,7 @@ func TestRollbackOvertakesAWrite(t *testing.T) {
 
 func TestRejectedTemplateIsRefused(t *testing.T) {
 	const other = `{"template":"other","minSize":1,"maxSize":1}`
-	a := apiAtLevel(t, fsm.NewestLevel)
+	a := emptyAPI(t)
 	a.deploy(firstShop, http.StatusCreated)
 	a.advanceShop(fsm.RolloutSucceeded)
 	want[fsm.Template](t, a.do("PUT", "/v1/templates/other", `{"command":"@sample"}`), http.StatusCreated)
@@ -183,7 +181,7 @@ func TestGuardsHoldOnEveryWay(t *testing.T) {
 			whole: `{"template":"mine",` + sizes + `,"service":{"internal":{}}}`, patch: `{"template":"mine"}`, merge: `{"template":{"args":["x"]}}`},
 		{name: "undoing a reshard", kind: "keyspace", status: 422, whole: `{"owners":"shop","shards":4}`, patch: `{"shards":4}`},
 	} {
-		a := apiAtLevel(t, fsm.NewestLevel)
+		a := emptyAPI(t)
 		for name, volumes := range map[string]string{"pg": `[{"name":"data"}]`, "mine": `[{"name":"data"}]`, "plain": "[]"} {
 			want[fsm.Template](t, a.do("PUT", "/v1/templates/"+name, `{"command":"@sample","volumes":`+volumes+`}`), http.StatusCreated)
 		}
@@ -213,7 +211,7 @@ func TestGuardsHoldOnEveryWay(t *testing.T) {
 
 func TestApplyWithoutAPlanPublishesNothing(t *testing.T) {
 	const public = `{"template":"shop","minSize":1,"maxSize":1,"service":{"listeners":[{"port":8080}]}}`
-	a := apiAtLevel(t, fsm.NewestLevel)
+	a := emptyAPI(t)
 	a.deploy(`{"template":{"command":"@sample"},"group":{"service":{"internal":{}}}}`, http.StatusCreated)
 
 	problem(t, a.applyOne("group", "shop", public, false), http.StatusConflict, fsm.Conflict)
@@ -240,21 +238,19 @@ func TestBoundsPreventLater500s(t *testing.T) {
 	}
 }
 
-func TestConditionalActionAtBothLevels(t *testing.T) {
-	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
-		a := apiAtLevel(t, level)
-		tag := fmt.Sprintf(`If-Match: "%d"`, a.deploy(`{"template":{"command":"@sample"},"group":{"maxSize":5}}`, http.StatusCreated).Group.Revision)
-		scale := func(key string) *httptest.ResponseRecorder {
-			return a.do("POST", shopGroup+"/scale", `{"desired":3}`, tag, "Idempotency-Key: "+key)
-		}
-
-		first := want[fsm.Group](t, scale("a"), http.StatusOK)
-		if retry := want[fsm.Group](t, scale("a"), http.StatusOK); retry.Revision != first.Revision {
-			t.Errorf("level %d: the retry has revision %d, not %d", level, retry.Revision, first.Revision)
-		}
-		problem(t, scale("b"), http.StatusPreconditionFailed, fsm.StaleRevision)
-		problem(t, a.do("POST", "/v1/groups/none/retry", "", tag), http.StatusNotFound, fsm.NotFound)
+func TestConditionalAction(t *testing.T) {
+	a := emptyAPI(t)
+	tag := fmt.Sprintf(`If-Match: "%d"`, a.deploy(`{"template":{"command":"@sample"},"group":{"maxSize":5}}`, http.StatusCreated).Group.Revision)
+	scale := func(key string) *httptest.ResponseRecorder {
+		return a.do("POST", shopGroup+"/scale", `{"desired":3}`, tag, "Idempotency-Key: "+key)
 	}
+
+	first := want[fsm.Group](t, scale("a"), http.StatusOK)
+	if retry := want[fsm.Group](t, scale("a"), http.StatusOK); retry.Revision != first.Revision {
+		t.Errorf("the retry has revision %d, not %d", retry.Revision, first.Revision)
+	}
+	problem(t, scale("b"), http.StatusPreconditionFailed, fsm.StaleRevision)
+	problem(t, a.do("POST", "/v1/groups/none/retry", "", tag), http.StatusNotFound, fsm.NotFound)
 }
 
 func TestApplyWithoutAPlanDeletesNoBackups(t *testing.T) {
@@ -265,7 +261,7 @@ func TestApplyWithoutAPlanDeletesNoBackups(t *testing.T) {
 }
 
 func TestTokenCannotMountADetachedVolume(t *testing.T) {
-	a := apiAtLevel(t, fsm.NewestLevel)
+	a := emptyAPI(t)
 	a.cluster.Secure()
 	want[fsm.Template](t, a.do("PUT", "/v1/templates/pg", `{"command":"@sample","volumes":[{"name":"data"}]}`), http.StatusCreated)
 	want[fsm.Template](t, a.do("PUT", "/v1/templates/mine", `{"command":"@sample"}`), http.StatusCreated)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
 // registry has one digest for all tags.
@@ -64,8 +63,6 @@ func TestTemplatesThatNoDriverRuns(t *testing.T) {
 			t.Errorf("%s: %d %s", body, w.Code, w.Body)
 		}
 	}
-	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelDeployments-1))
-	problem(t, old.do("PUT", "/v1/templates/shop", `{"driver":"webhook"}`), http.StatusServiceUnavailable, fsm.Unavailable)
 }
 
 func TestImageAndArtifactReplaceEachOther(t *testing.T) {
@@ -91,7 +88,4 @@ func TestAHealthCheckMayNameTheContainersPort(t *testing.T) {
 	if port := new(fsm.Group).Check(&stored).Port; port != 0 || stored.HealthCheck.Port != 80 {
 		t.Errorf("the template has port %d, and the node checks its own port %d", stored.HealthCheck.Port, port)
 	}
-
-	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelSafeguards))
-	problem(t, old.do("PUT", "/v1/templates/shop", body), http.StatusConflict, fsm.Conflict)
 }

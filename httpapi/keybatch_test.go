@@ -36,7 +36,6 @@ func (k *batchedKeys) PutMany(_ context.Context, _ string, puts []shardstore.Put
 func TestBatchOfKeys(t *testing.T) {
 	keys := &batchedKeys{}
 	a := newAPI(t, func(c *httpapi.Config) { c.Keys = keys })
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
 	const path, valid = "/v1/keyspaces/orders/import", `{"keyBase64":"Yw==","base64":""}`
 
 	for _, item := range []string{

@@ -34,7 +34,6 @@ func (lastingKeys) PutBinary(context.Context, string, string, []byte, time.Durat
 
 func TestExpiryBeyondWhatJSONHolds(t *testing.T) {
 	a := newAPI(t, func(c *httpapi.Config) { c.Keys = lastingKeys{} })
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
 
 	for _, path := range []string{"export", "keys"} {
 		w := a.do("GET", "/v1/keyspaces/orders/"+path, "")

@@ -40,7 +40,6 @@ func (r *reshardedKeys) ReadShard(ctx context.Context, k *fsm.Keyspace, shard in
 
 func TestExportGoesOnAfterASwitch(t *testing.T) {
 	a := newAPI(t, func(c *httpapi.Config) { c.Keys = &reshardedKeys{} })
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
 
 	body := a.do("GET", "/v1/keyspaces/orders/export", "").Body.String()
 	for part, want := range map[string]int{`"key":"a"`: 1, `"key":"b"`: 1, `"key":"c"`: 1, `"revision":7`: 3, `"done":true`: 1} {

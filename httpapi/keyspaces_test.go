@@ -9,7 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestKeyspaces(t *testing.T) {
@@ -70,24 +69,6 @@ func TestShardsOfAnInstance(t *testing.T) {
 	}
 	a.cluster.Unconfirmed.Store(true) // a shard that is missing here may have been given since
 	problem(t, a.do("GET", path, ""), http.StatusServiceUnavailable, fsm.Unavailable)
-}
-
-// A node of the release before would stop at a command that it does not know.
-func TestKeyspacesWaitForTheLastUpgrade(t *testing.T) {
-	a := newAPI(t)
-	old := fsmtest.New()
-	old.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelShards - 1})
-	a.cluster.Replace(old.State())
-	for _, c := range []struct{ method, path, body string }{
-		{"PUT", "/v1/keyspaces/x", `{"owners":"web"}`},
-		{"DELETE", "/v1/keyspaces/x", ""},
-		{"POST", "/v1/instances/i/shards/x/release", `{"shards":[]}`},
-	} {
-		p := problem(t, a.do(c.method, c.path, c.body), http.StatusServiceUnavailable, fsm.Unavailable)
-		if !strings.Contains(p.Detail, "needs level 4") {
-			t.Errorf("%s: %s", c.method, p.Detail)
-		}
-	}
 }
 
 func TestCopiesInADamagedStoreAreNotCounted(t *testing.T) {

@@ -71,10 +71,6 @@ func TestLaunchInAGroupThatWasJustCreated(t *testing.T) {
 	waiting.cluster.Must(fsm.SetDesired{Group: "db", To: 1})
 	create(waiting, fsm.Group{StartAfter: []fsm.Dependency{{Group: "db"}}})
 	waiting.refusesLaunch("", 409, "active rollout")
-
-	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelSafeguards))
-	create(old, fsm.Group{})
-	old.refusesLaunch("", 409, "active rollout")
 }
 
 // refusesLaunch also checks that nothing has changed.
@@ -131,9 +127,6 @@ func TestLaunchRespectsWhatIsUnderWay(t *testing.T) {
 
 	a.cluster.Must(fsm.SetDesired{Group: "shop", To: 1}, fsm.RestartGroup{Group: "shop"})
 	a.refusesLaunch("", 409, "active rollout")
-
-	held := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelOperations))
-	held.refusesLaunch("", 503, "needs level 12")
 }
 
 func (a *api) addSecret(name string) {
@@ -288,7 +281,7 @@ func TestLaunchOfATemplate(t *testing.T) {
 		t.Errorf("got %+v and %+v, and %d more groups", i, again, a.cluster.State().Groups.Len()-groups)
 	}
 
-	lag.state.Store(httpapitest.NewAt("n1", fsm.LevelApplications).State()) // it has not seen the level rise
+	lag.state.Store(httpapitest.New("n1").State()) // it has not seen the launch
 	want[any](t, lagging.do("DELETE", "/v1/instances/"+i.ID, ""), 202)
 	if g, _ := a.cluster.State().Groups.Get(i.Group); !g.Standalone || !g.Deleting {
 		t.Errorf("the group is %+v", g)

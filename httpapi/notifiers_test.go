@@ -20,7 +20,7 @@ func notifierLine(name string) string { return "notifier " + name + ` {"urlSecre
 // newNotifying is an API with tokens, and the notifiers "ops" and "shop-chat".
 func newNotifying(t *testing.T) *api {
 	a := withKey(newAPI(t, func(c *httpapi.Config) { c.TokenFile, c.Notifiers = tokenFile(t, goodTokens), anyURL{} }))
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}})
+	a.cluster.Must(fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}})
 	want[any](t, a.do("POST", "/v1/apply", files(notifierLine("ops"), notifierLine("shop-chat")), "Authorization: Bearer "+adminToken), 200)
 	return a
 }

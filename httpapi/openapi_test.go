@@ -144,7 +144,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
 	a.cluster.Must(fsm.StartRun{Group: "web", Command: []string{"/bin/true"}})
-	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
+	a.cluster.Must(fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
 		fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "nightly", At: "0 3 * * *", Command: []string{"/bin/true"}}},
 		fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "nightly", At: "0 3 * * *", Dir: "backups", Paused: true}},
 		fsm.PutNodePool{Pool: workersPool}, fsm.PutSecret{Secret: "beat", Sealed: []byte{1}})

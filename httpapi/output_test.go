@@ -26,7 +26,7 @@ func TestOutputOfEarlierReleasesIsNotShown(t *testing.T) {
 	}
 }
 
-// Below the feature level that cleans the rows, every route that quotes a reason has to cut it.
+// Until the leader has cleaned the rows of an old release, every route that quotes a reason has to cut it.
 func TestNoRouteQuotesOldOutput(t *testing.T) {
 	const reason = "exit status 1" + fsm.OutputMarker + "hunter2"
 	a := newAPI(t, func(c *httpapi.Config) { c.Explain = func(string) string { return reason } })
@@ -44,6 +44,7 @@ func TestNoRouteQuotesOldOutput(t *testing.T) {
 		fsm.LaunchInstances{Group: "web", Term: s.Term(), Release: s.LastRollout("web").To, Launches: []fsm.Launch{{ID: "i1", Node: "n1"}}},
 		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Failed, Reason: reason}}},
 		fsm.AdvanceRollout{Group: "web", Term: s.Term(), Revision: s.LastRollout("web").Revision, State: fsm.RolloutFailed, Outcome: reason},
+		fsm.RaiseLevel{To: fsm.NewestLevel},
 	)
 
 	names := strings.NewReplacer("{group}", "web", "{service}", "web", "{instance}", "i1", "{node}", "n1", "{rollout}", "1", "{run}", "1")

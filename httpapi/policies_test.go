@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"testing"
@@ -30,15 +31,19 @@ func TestUnchangedPutOfOverlappingPolicy(t *testing.T) {
 	cluster := httpapitest.NewAt("n1", fsm.LevelFirst)
 	cluster.Template()
 	cluster.Group("web", nil)
-	lag := &behind{Cluster: cluster}
-	empty := lag.catchUp()
-	a := newAPI(t, func(c *httpapi.Config) { c.Cluster = frozen{lag} })
-
-	grow := `{"metric":"cpu","operator":"greater","threshold":50,"direction":"up","adjustment":1}`
-	want[fsm.Policy](t, a.do("PUT", "/v1/groups/web/policies/grow", grow), http.StatusCreated)
-	stored := want[fsm.Policy](t, a.do("PUT", path, body(60)), http.StatusCreated)
+	put := func(name, body string) {
+		p := fsm.Policy{Group: "web", Name: name}
+		must(t, json.Unmarshal([]byte(body), &p))
+		cluster.Must(fsm.PutPolicy{Policy: p, UsualCooldown: true})
+	}
+	put("grow", `{"metric":"cpu","operator":"greater","threshold":50,"direction":"up","adjustment":1}`)
+	put("shrink", body(60))
 	cluster.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
-	upgraded := cluster.State()
+
+	lag := &behind{Cluster: cluster}
+	empty, upgraded := httpapitest.New("n1").State(), lag.catchUp()
+	a := newAPI(t, func(c *httpapi.Config) { c.Cluster = frozen{lag} })
+	stored, _ := upgraded.Policies.Get("web/shrink")
 	etag := fmt.Sprintf(`"%d"`, stored.Revision)
 
 	for _, tc := range []struct {

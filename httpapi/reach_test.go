@@ -69,8 +69,8 @@ func TestKindAccess(t *testing.T) {
 var copiedArtifact = fsm.DigestPrefix + strings.Repeat("a", 64)
 
 // newWithCopy returns an API with the copy test-db of another team's group, and a token whose pattern matches it.
-func newWithCopy(t *testing.T, level int) (a *api, scoped string) {
-	cluster := httpapitest.NewAt("n1", level)
+func newWithCopy(t *testing.T) (a *api, scoped string) {
+	cluster := httpapitest.New("n1")
 	a = newAPI(t, func(c *httpapi.Config) {
 		c.Cluster, c.Status, c.TokenFile = cluster, cluster.Status, tokenFile(t, goodTokens)
 	})
@@ -94,50 +94,46 @@ func newWithCopy(t *testing.T, level int) (a *api, scoped string) {
 }
 
 func TestAPatternDoesNotReachACopy(t *testing.T) {
-	for _, level := range []int{fsm.LevelSafeguards, fsm.NewestLevel} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			a, scoped := newWithCopy(t, level)
-			refuse := func(method, path, body string) {
-				t.Helper()
-				if w := a.do(method, path, body, scoped); w.Code != http.StatusForbidden {
-					t.Errorf("%s %s %s: %d %s", method, path, body, w.Code, w.Body)
-				}
-			}
-
-			names := strings.NewReplacer("{group}", "test-db", "{service}", "test-db", "{template}", "test-db", "{instance}", httpapitest.InstanceID(1))
-			for _, r := range httpapi.Routes() {
-				if path := names.Replace(r.Path); path != r.Path && rank[r.Access] >= rank[httpapi.Operator] {
-					refuse(r.Method, none.Replace(path), "")
-				}
-			}
-			refuse("POST", "/v1/groups/test-db/backtest", "")
-			refuse("POST", "/v1/groups/test-db/advice", "")
-			refuse("GET", "/v1/groups/test-db/cost", "")
-			refuse("POST", "/v1/keyspaces/test-keys/jobs", `{"map":{"group":"test-db","path":"/map"},"reduce":"sum"}`)
-
-			for kind, name := range map[string]string{"group": "test-db", "template": "test-db", "policy": "test-db/idle", "cron": "test-db/sweep"} {
-				for _, body := range itemBodies(kind, name, []byte(`{"template":"test-db","maxSize":0}`)) {
-					refuse("POST", "/v1/plan", body)
-					refuse("POST", "/v1/apply", body)
-				}
-			}
-
-			borrower := fmt.Sprintf(`{"driver":"process","command":"/spy","artifact":%q}`, copiedArtifact)
-			refuse("PUT", "/v1/templates/test-spy", borrower)
-			refuse("POST", "/v1/apply", itemBodies("template", "test-spy", []byte(borrower))[http.MethodPut])
-
-			for token, isShown := range map[string]bool{scoped: false, asAdmin: true} {
-				if w := a.do("GET", "/v1/templates/test-db", "", token); strings.Contains(w.Body.String(), "confidential") != isShown {
-					t.Errorf("the value should be shown: %t; got %s", isShown, w.Body)
-				}
-			}
-			problem(t, a.do("DELETE", "/v1/keyspaces/test-db", "", scoped), http.StatusNotFound, fsm.NotFound)
-		})
+	a, scoped := newWithCopy(t)
+	refuse := func(method, path, body string) {
+		t.Helper()
+		if w := a.do(method, path, body, scoped); w.Code != http.StatusForbidden {
+			t.Errorf("%s %s %s: %d %s", method, path, body, w.Code, w.Body)
+		}
 	}
+
+	names := strings.NewReplacer("{group}", "test-db", "{service}", "test-db", "{template}", "test-db", "{instance}", httpapitest.InstanceID(1))
+	for _, r := range httpapi.Routes() {
+		if path := names.Replace(r.Path); path != r.Path && rank[r.Access] >= rank[httpapi.Operator] {
+			refuse(r.Method, none.Replace(path), "")
+		}
+	}
+	refuse("POST", "/v1/groups/test-db/backtest", "")
+	refuse("POST", "/v1/groups/test-db/advice", "")
+	refuse("GET", "/v1/groups/test-db/cost", "")
+	refuse("POST", "/v1/keyspaces/test-keys/jobs", `{"map":{"group":"test-db","path":"/map"},"reduce":"sum"}`)
+
+	for kind, name := range map[string]string{"group": "test-db", "template": "test-db", "policy": "test-db/idle", "cron": "test-db/sweep"} {
+		for _, body := range itemBodies(kind, name, []byte(`{"template":"test-db","maxSize":0}`)) {
+			refuse("POST", "/v1/plan", body)
+			refuse("POST", "/v1/apply", body)
+		}
+	}
+
+	borrower := fmt.Sprintf(`{"driver":"process","command":"/spy","artifact":%q}`, copiedArtifact)
+	refuse("PUT", "/v1/templates/test-spy", borrower)
+	refuse("POST", "/v1/apply", itemBodies("template", "test-spy", []byte(borrower))[http.MethodPut])
+
+	for token, isShown := range map[string]bool{scoped: false, asAdmin: true} {
+		if w := a.do("GET", "/v1/templates/test-db", "", token); strings.Contains(w.Body.String(), "confidential") != isShown {
+			t.Errorf("the value should be shown: %t; got %s", isShown, w.Body)
+		}
+	}
+	problem(t, a.do("DELETE", "/v1/keyspaces/test-db", "", scoped), http.StatusNotFound, fsm.NotFound)
 }
 
 func TestAPlanSaysThatTheVolumesOfACopyAreDeleted(t *testing.T) {
-	a, _ := newWithCopy(t, fsm.NewestLevel)
+	a, _ := newWithCopy(t)
 	plan := want[fsm.Plan](t, a.do("POST", "/v1/plan", itemBodies("group", "test-db", nil)[http.MethodDelete], asAdmin), http.StatusOK)
 
 	said := strings.Join(plan.Items[0].Consequences, "; ")

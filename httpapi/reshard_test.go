@@ -16,19 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-func TestReshardBelowItsLevel(t *testing.T) {
-	c := httpapitest.NewAt("n1", fsm.LevelOperations-1)
-	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64}})
-	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = c })
-
-	if k := want[fsm.Keyspace](t, a.do("POST", "/v1/keyspaces/orders/reshard", `{"shards":128}`), 200); k.Shards != 128 {
-		t.Errorf("a split leaves %d shards", k.Shards)
-	}
-	if p := problem(t, a.do("POST", "/v1/keyspaces/orders/reshard", `{"shards":16}`), 409, fsm.Conflict); !strings.Contains(p.Hint, "upgrade") {
-		t.Errorf("the hint is %q", p.Hint)
-	}
-}
-
 // slowEstimates changes the keyspace during the first estimate.
 type slowEstimates struct {
 	httpapitest.Keys
@@ -142,47 +129,33 @@ func TestReshardMethodByShardCount(t *testing.T) {
 	}
 }
 
-func TestHeldClusterNamesTheLevelOfOtherShardCounts(t *testing.T) {
-	c := httpapitest.NewAt("n1", fsm.LevelOperations)
-	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
-	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = c })
-
-	const layout = `{"shards":20}`
-	for _, r := range []struct{ method, path, body string }{
-		{"PUT", "/v1/keyspaces/new", layout},
-		{"POST", "/v1/keyspaces/orders/reshard", layout},
-		{"POST", "/v1/keyspaces/orders/reshard/plan", layout},
-		{"POST", "/v1/plan", describedAs("new", layout)},
-		{"POST", "/v1/apply", allowingReshards(describedAs("orders", layout))},
-	} {
-		p := problem(t, a.do(r.method, r.path, r.body), 422, fsm.Invalid)
-		if !strings.Contains(p.Errors[0].Message, "feature level 12") {
-			t.Errorf("%s: %+v", r.path, p)
-		}
-	}
-}
-
 func TestSplitIsReportedAsTheLastReshard(t *testing.T) {
-	for _, level := range []int{fsm.LevelOperations, fsm.LevelSafeguards} {
+	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { checkLastReshards(t, level) })
 	}
 }
 
+// checkLastReshards reshards a keyspace at a feature level, and reads each outcome after an upgrade.
 func checkLastReshards(t *testing.T, level int) {
 	c := httpapitest.NewAt("n1", level)
-	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = c })
 	now := c.Now()
 	c.Clock = func() time.Time { return now }
 	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64}})
 
 	begin := func() {
-		want[fsm.Keyspace](t, a.do("POST", "/v1/keyspaces/orders/reshard", `{"shards":16}`), 200)
+		k, _ := c.State().Keyspaces.Get("orders")
+		c.Must(fsm.BeginReshard{Keyspace: "orders", To: fsm.Layout{Strategy: fsm.ByHash, Shards: 16}, IfRevision: k.Revision})
 	}
 	split := func(shards int) {
 		now = now.Add(time.Second)
 		c.Must(fsm.SplitShards{Keyspace: "orders", Shards: shards, Seen: c.State().Revision()})
 	}
 	check := func(after, explanation string) {
+		upgraded := httpapitest.New("n1")
+		upgraded.Replace(c.State())
+		upgraded.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
+		a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = upgraded })
+
 		last := want[client.ReshardStatus](t, a.do("GET", "/v1/keyspaces/orders/reshard", ""), 200)
 		isSplit := strings.HasPrefix(explanation, "split")
 		if !strings.HasPrefix(last.Explanation, explanation) || last.InPlace != isSplit || !last.HasEnded() || now.Sub(last.EndedAt) >= time.Second {

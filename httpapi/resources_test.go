@@ -475,10 +475,6 @@ func TestVariablesThatLoadCode(t *testing.T) {
 	if !slices.Equal(got.AllowedEnv, []string{"ENV", "LD_PRELOAD"}) {
 		t.Errorf("the nodes cannot know what was allowed: %+v", got)
 	}
-	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelFirst))
-	if got := want[fsm.Template](t, old.do("PUT", path, preloading), 201); got.AllowedEnv != nil {
-		t.Errorf("nodes of an earlier version do not know %v", got.AllowedEnv)
-	}
 	// Where the version is there already, nothing changes and nothing is refused.
 	strict = newServerOn(t, lax.cluster)
 	want[fsm.Template](t, strict.do("PUT", path, preloading), 200)

@@ -26,18 +26,16 @@ func TestRestartSentAgain(t *testing.T) {
 	problem(t, a.do("GET", "/v1/groups/web/rollouts/x", ""), 404, fsm.NotFound)
 }
 
-// An act that names a rollout does not hit a newer one, also while older nodes are members.
+// An act that names a rollout does not hit a newer one.
 func TestActOnOlderRollout(t *testing.T) {
-	for _, level := range []int{fsm.LevelCanaries - 1, fsm.LevelCanaries} {
-		a := newServerOn(t, httpapitest.NewAt("n1", level))
-		want[fsm.Template](t, a.do("PUT", "/v1/templates/web", `{"driver":"process","command":"@sample"}`), 201)
-		want[fsm.Group](t, a.do("PUT", "/v1/groups/web", `{"template":"web","minSize":0,"maxSize":1}`), 201)
-		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
-		for verb := range strings.FieldsSeq("pause resume rollback") {
-			problem(t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=1", ""), 409, fsm.Conflict)
-			want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=2", "", "Idempotency-Key: "+verb), 200)
-		}
-		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
-		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/rollback?rollout=2", "", "Idempotency-Key: rollback"), 200)
+	a := newServerOn(t, httpapitest.New("n1"))
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/web", `{"driver":"process","command":"@sample"}`), 201)
+	want[fsm.Group](t, a.do("PUT", "/v1/groups/web", `{"template":"web","minSize":0,"maxSize":1}`), 201)
+	want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
+	for verb := range strings.FieldsSeq("pause resume rollback") {
+		problem(t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=1", ""), 409, fsm.Conflict)
+		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=2", "", "Idempotency-Key: "+verb), 200)
 	}
+	want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
+	want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/rollback?rollout=2", "", "Idempotency-Key: rollback"), 200)
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
 const runBody = `{"command":["/bin/true"]}`
@@ -32,13 +31,6 @@ func TestARepeatedRequestGetsNoRestoredRun(t *testing.T) {
 	}
 
 	problem(t, a.do("POST", "/v1/groups/web/runs", runBody, "Idempotency-Key: once"), http.StatusGatewayTimeout, fsm.UnknownOutcome)
-}
-
-func TestRunsWaitForTheLastUpgrade(t *testing.T) {
-	a := newAPI(t)
-	a.cluster.Replace(httpapitest.NewAt("n1", fsm.LevelCanaries-1).State())
-	problem(t, a.do("POST", "/v1/groups/web/runs", runBody), http.StatusServiceUnavailable, fsm.Unavailable)
-	problem(t, a.do("PUT", "/v1/templates/web", `{"driver":"process","command":"/web","runFirst":`+runBody+`}`), http.StatusServiceUnavailable, fsm.Unavailable)
 }
 
 func TestARunTakesTheRightToTheTemplate(t *testing.T) {

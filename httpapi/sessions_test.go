@@ -312,22 +312,6 @@ func (a *api) data(method, body string, headers ...string) *httptest.ResponseRec
 	return a.do(method, "/v1/groups/web/sessions/anna/data", body, headers...)
 }
 
-func TestStickyDataNeedsLevel13(t *testing.T) {
-	old := httpapitest.NewAt("n1", fsm.LevelSafeguards)
-	httpapitest.Web(old)
-	serve(old, fsm.StickyTable, 0)
-	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = old })
-
-	w := a.data("PUT", "cart")
-	problem(t, w, 409, fsm.Conflict)
-	if !strings.Contains(w.Body.String(), "feature level 13") {
-		t.Errorf("the refusal does not name the level: %s", w.Body)
-	}
-
-	old.Must(fsm.RaiseLevel{To: fsm.LevelApplications})
-	want[client.SessionDataInfo](t, a.data("PUT", "cart"), 201)
-}
-
 func TestRoutingRenewsSessionData(t *testing.T) {
 	for _, strategy := range []string{fsm.StickyTable, fsm.StickyShared} {
 		a := newAPI(t)

@@ -56,16 +56,6 @@ func TestShardPins(t *testing.T) {
 	}
 }
 
-func TestHeldClusterRefusesPins(t *testing.T) {
-	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Cluster = httpapitest.NewAt("n1", fsm.LevelOperations) })
-	for method, body := range map[string]string{"PUT": `{"instance":"i"}`, "DELETE": ""} {
-		p := problem(t, a.do(method, "/v1/keyspaces/orders/shards/0/pin", body), 503, fsm.Unavailable)
-		if !strings.Contains(p.Detail, "needs level 12") {
-			t.Errorf("%s: %s", method, p.Detail)
-		}
-	}
-}
-
 func TestShardsByName(t *testing.T) {
 	const regions = "/v1/keyspaces/regions"
 

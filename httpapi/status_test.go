@@ -181,7 +181,7 @@ func TestStatusProblems(t *testing.T) {
 			s.cluster.Must(fsm.AdvanceRollout{Group: "api", Term: 1, Revision: fsm.AnyRevision, State: fsm.RolloutStalled, Outcome: "no room"})
 		}, client.ProblemGroup, "rollout 2 of group api (web v1 → v2) stalled: no room", time.Minute},
 		"shards that nobody serves": {func(s *statusCase) {
-			s.cluster.Must(fsm.RaiseLevel{To: fsm.LevelShards}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
+			s.cluster.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
 			s.after(time.Hour)
 		}, client.ProblemKeyspace, "keyspace orders has 16 shards not being served", -1},
 		"old answer": {func(s *statusCase) { s.cluster.Age = time.Minute }, client.ProblemOldAnswer, "the data from node n1 is stale", time.Minute},

@@ -188,25 +188,25 @@ func TestRetriedWriteOfWhatIsGone(t *testing.T) {
 	}
 }
 
-// TestRequestOfTheReleaseBefore: a request that was remembered without its
-// revision is answered without an ETag.
-func TestRequestOfTheReleaseBefore(t *testing.T) {
+// A request that release 0.1.0 has remembered, without its revision, gets a response without an ETag.
+func TestRequestOfTheFirstRelease(t *testing.T) {
+	c := httpapitest.NewAt("n1", fsm.LevelFirst)
+	httpapitest.Web(c)
+	_, err := c.Propose(fsm.WithRequestID(t.Context(), "k"), fsm.SetDesired{Group: "web", To: 4})
+	must(t, err)
+	c.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
+
+	w := newServerOn(t, c).do("POST", "/v1/groups/web/scale", `{"desired":4}`, "Idempotency-Key: k")
+	if g := want[fsm.Group](t, w, 200); w.Header().Get("ETag") != "" || g.Revision != 0 {
+		t.Errorf("revision %d, %v", g.Revision, w.Header())
+	}
+}
+
+func TestPutOnlyIfItExists(t *testing.T) {
 	a := newAPI(t)
-	old := httpapitest.NewAt("n1", fsm.LevelFirst)
-	httpapitest.Web(old)
-	first := newServerOn(t, old)
-	for _, tag := range []bool{true, false} {
-		w := first.do("POST", "/v1/groups/web/scale", `{"desired":4}`, "Idempotency-Key: k")
-		if g := want[fsm.Group](t, w, 200); (w.Header().Get("ETag") != "") != tag || (g.Revision != 0) != tag {
-			t.Errorf("revision %d, %v", g.Revision, w.Header())
-		}
-	}
-	// Its nodes do not know a condition on any row: the API looks itself.
-	for _, a := range []*api{first, a} {
-		problem(t, a.do("PUT", "/v1/templates/job", jobTemplate, "If-Match: *"), 412, fsm.StaleRevision)
-		want[fsm.Template](t, a.do("PUT", "/v1/templates/job", jobTemplate), 201)
-		want[fsm.Template](t, a.do("PUT", "/v1/templates/job", jobTemplate, "If-Match: *"), 200)
-	}
+	problem(t, a.do("PUT", "/v1/templates/job", jobTemplate, "If-Match: *"), 412, fsm.StaleRevision)
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/job", jobTemplate), 201)
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/job", jobTemplate, "If-Match: *"), 200)
 }
 
 // TestWritesBehind: nothing is refused because the asked node has not heard yet

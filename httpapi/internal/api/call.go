@@ -163,7 +163,7 @@ func handleCall(c *Call) (err error) {
 		return handleConditionally(c)
 	}
 	ctx := fsm.WithActor(c.Ctx, c.Caller.Actor())
-	if c.s.cfg.Cluster.State().Level() >= fsm.LevelAudit && Access(c.Caller.Role) != Instance {
+	if Access(c.Caller.Role) != Instance {
 		ctx = fsm.WithClient(ctx, c.Client())
 	}
 	if key := c.gin.Request.Header.Get(client.HeaderIdempotencyKey); key != "" {

@@ -82,7 +82,7 @@ func (c *Call) readBody(b *buffer) error {
 // setFingerprint lets the log recognize a repeated write by the bytes that the client sent. The command cannot serve for that,
 // because a patch's command depends on the node's state.
 func setFingerprint(c *Call, body []byte) {
-	if fsm.RequestIDFrom(c.Ctx) == "" || c.s.cfg.Cluster.State().Level() < fsm.LevelFingerprint {
+	if fsm.RequestIDFrom(c.Ctx) == "" {
 		return
 	}
 	r := c.gin.Request

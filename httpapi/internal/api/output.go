@@ -18,8 +18,8 @@ func (r *Route) quotesReasons() bool {
 }
 
 // WithoutOutput cuts every string of a JSON document at [fsm.OutputMarker]. Earlier releases have put
-// output into reasons, which many responses quote. The rows are cleaned only when all nodes are
-// upgraded, and recent events keep the old text after that.
+// output into reasons, which many responses quote. The leader cleans the rows only after the
+// upgrade, and recent events keep the old text after that.
 func WithoutOutput(document []byte) []byte {
 	marker := []byte(fsm.OutputMarker)
 	if !bytes.Contains(document, marker) {

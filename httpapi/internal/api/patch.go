@@ -75,7 +75,7 @@ func (r Resource[T]) Patch(c *Call) error {
 	if err != nil {
 		return err
 	}
-	want, err := c.Condition(nil)
+	want, err := c.Condition()
 	if err != nil {
 		return err
 	}

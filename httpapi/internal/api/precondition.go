@@ -62,8 +62,8 @@ func preconditionHeader(h http.Header) string {
 // HeaderLines returns all lines of a header as one list.
 func HeaderLines(h http.Header, name string) string { return strings.Join(h[name], ", ") }
 
-// checkTarget checks the precondition against a strong state, before the handler has any effect. From feature
-// level 12, the handler's command carries it too, so that no other write can come between.
+// checkTarget checks the precondition against a strong state, before the handler has any effect. The handler's
+// command carries it too, so that no other write can come between.
 func checkTarget(c *Call) error {
 	want, err := c.WantedRevision()
 	if err != nil {
@@ -86,7 +86,7 @@ func checkTarget(c *Call) error {
 	}
 
 	c.Index = 0 // the response reflects a later state
-	if isOneCommand && s.Level() >= fsm.LevelSafeguards {
+	if isOneCommand {
 		c.Ctx = context.WithValue(c.Ctx, preconditionKey{}, p)
 	}
 	return nil
@@ -144,26 +144,13 @@ func (c *Call) WantedRevision() (*uint64, error) {
 	return nil, InvalidField("request", "", "If-Match", `must be * or one ETag of this resource, such as "42"`)
 }
 
-// Condition returns the IfRevision of a conditional route's command. A write that fails without its row
-// anyway needs no exists.
-func (c *Call) Condition(exists func(*fsm.State) bool) (*uint64, error) {
+// Condition is [Call.WantedRevision] for a write that fails without its row anyway, so "must exist" is no condition.
+func (c *Call) Condition() (*uint64, error) {
 	want, err := c.WantedRevision()
-	switch {
-	case err != nil || want == nil || *want != fsm.AnyRevision:
-		return want, err
-	case exists == nil:
+	if want != nil && *want == fsm.AnyRevision {
 		return nil, nil
-	case c.s.cfg.Cluster.State().Level() >= fsm.LevelTruth:
-		return want, nil
 	}
-
-	// The nodes of this level do not know AnyRevision.
-	return nil, c.ConfirmRefusal(func(s *fsm.State) error {
-		if exists(s) {
-			return nil
-		}
-		return fsm.Errorf(fsm.StaleRevision, "resource", "", "does not exist").WithHint("omit If-Match to create it")
-	})
+	return want, err
 }
 
 // failedCondition turns "it exists already" into a failed precondition (412) if the request

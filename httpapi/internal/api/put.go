@@ -17,7 +17,7 @@ func (r Resource[T]) Put(c *Call) error {
 	if err != nil {
 		return err
 	}
-	want, err := c.Condition(HasRow(r.Table, r.Key(c)))
+	want, err := c.WantedRevision()
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (r Resource[T]) putAsSent(c *Call, raw []byte, want *uint64) error {
 func (r Resource[T]) putOnOwnState(c *Call, raw []byte) (again bool, err error) {
 	s, key := c.s.cfg.Cluster.State(), r.Key(c)
 	isRetry := s.Requests.Has(fsm.RequestIDFrom(c.Ctx))
-	if s.Level() < fsm.LevelSafeguards || isRetry || !r.DependsOnRowAlone(s, key, raw) {
+	if isRetry || !r.DependsOnRowAlone(s, key, raw) {
 		return true, nil
 	}
 
@@ -119,10 +119,6 @@ func (r Resource[T]) putOnState(c *Call, raw []byte, want *uint64) (again bool, 
 			c.Note(err)
 			return false, err
 		}
-	}
-	// Nodes of level 11 do not look for further attempts of a PUT, and would give its retry the refusal of the first.
-	if warning == "" && s.Level() < fsm.LevelSafeguards && !r.mayOmitNewer(c, s.Level()) {
-		cmd = command(want)
 	}
 
 	attempt := *c

@@ -151,11 +151,6 @@ func (c *Call) ConfirmRefusal(try func(*fsm.State) error) error {
 	return try(s)
 }
 
-// HasRow returns a function that reports whether a table has a key.
-func HasRow[T any](table func(*fsm.State) *fsm.Table[T], key string) func(*fsm.State) bool {
-	return func(s *fsm.State) bool { return table(s).Has(key) }
-}
-
 // WriteAndRead proposes a command, and returns a state that has its effects.
 func (c *Call) WriteAndRead(cmd fsm.Command) (*fsm.State, error) {
 	res, err := c.Write(cmd)

@@ -102,7 +102,7 @@ func readBackupSchedule(c *api.Call, body api.Decoder) (func(*uint64) fsm.Comman
 }
 
 func deleteBackupSchedule(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func (h *Handlers) configureACME(c *api.Call) error {
 	if err := c.Body(&req, nil); err != nil {
 		return err
 	}
-	want, err := c.Condition(func(s *fsm.State) bool { return s.ACMESettings.Len() > 0 })
+	want, err := c.WantedRevision()
 	if err != nil {
 		return err
 	}

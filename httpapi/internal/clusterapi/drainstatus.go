@@ -243,7 +243,7 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 
 // isLeftOut reports whether a target is out of sync for being slow. No copy is under way then, and waiting would not end.
 func (d drainProgress) isLeftOut(k *fsm.Keyspace, r fsm.Replicas, node string) bool {
-	mayLeaveOut := d.state.Level() >= fsm.LevelProducts && !k.Multi() && len(r.InSync) >= slowness.CopiesBeside(k.MinInSync)
+	mayLeaveOut := !k.Multi() && len(r.InSync) >= slowness.CopiesBeside(k.MinInSync)
 	return mayLeaveOut && d.slowNodes()[node]
 }
 

@@ -146,7 +146,7 @@ func CheckCalendar(c *api.Call, noun, key, at, zone string) error {
 }
 
 func deleteCron(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (h *Handlers) deployGroup(c *api.Call) error {
 	if err != nil {
 		return err
 	}
-	want, err := c.Condition(api.HasRow(groupapi.Table, c.Param("group")))
+	want, err := c.WantedRevision()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (h *Handlers) deployGroup(c *api.Call) error {
 
 // deployOnce makes one attempt, and responds unless another write has come between its read and its own.
 func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *uint64) (isOvertaken bool, err error) {
-	s, err := deployState(c)
+	s, err := c.StrongState()
 	if err != nil {
 		return false, err
 	}
@@ -88,19 +88,6 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 		return false, api.ErrOutcomeLost()
 	}
 	return false, replyDeployedBefore(c, s, id)
-}
-
-// deployState returns a strong state, if the cluster can deploy in one call.
-func deployState(c *api.Call) (*fsm.State, error) {
-	s, err := c.StrongState()
-	if err != nil {
-		return nil, err
-	}
-	if s.Level() < fsm.LevelOperations { // not Unavailable, which clients retry and cannot tell from an outage
-		return nil, fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but deploying in one call needs level %d", s.Level(), fsm.LevelOperations).
-			WithHint("upgrade every node first, or use paceline deploy, which then writes the template and the group separately")
-	}
-	return s, nil
 }
 
 func (h *Handlers) replyDeployed(c *api.Call, d *deployDraft, done *fsm.Deployed, res fsm.Result) error {

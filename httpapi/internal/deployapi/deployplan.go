@@ -24,7 +24,7 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 		return err
 	}
 
-	s, err := deployState(c)
+	s, err := c.StrongState()
 	if err != nil {
 		return err
 	}

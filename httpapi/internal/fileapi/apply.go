@@ -117,10 +117,7 @@ func (b *batch) applyUnreviewed(c *api.Call) error {
 			return err
 		}
 	}
-	// Nodes of level 11 do not look for further attempts of an apply, and would give its retry the refusal of the first.
-	if len(b.Newer) > 0 || b.State.Level() >= fsm.LevelSafeguards {
-		b.Command.Plan = hash
-	}
+	b.Command.Plan = hash
 
 	attempt := *c
 	attempt.Ctx = fsm.WithRequestID(c.Ctx, id)

@@ -127,7 +127,7 @@ func resizeWarning(c *api.Call, before *fsm.State, g *fsm.Group) string {
 }
 
 func deleteGroup(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

@@ -148,9 +148,7 @@ func (h *Handlers) admitConsole(ctx context.Context, c *api.Call, req console.Re
 
 	ctx, cancel := context.WithTimeout(fsm.WithActor(ctx, c.Caller.Actor()), h.deps.WriteTimeout)
 	defer cancel()
-	if c.Cluster().State().Level() >= fsm.LevelAudit {
-		ctx = fsm.WithClient(ctx, c.Client())
-	}
+	ctx = fsm.WithClient(ctx, c.Client())
 
 	res, err := c.Cluster().Propose(ctx, cmd)
 	if fsm.KindOf(err) == fsm.UnknownOutcome { // the command changes nothing, so its outcome does not matter

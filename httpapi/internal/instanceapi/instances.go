@@ -121,15 +121,7 @@ func stopInstance(c *api.Call) error {
 		return api.InvalidField("query", "", "reason", "is "+strconv.Itoa(len(cause))+" bytes long; at most "+strconv.Itoa(limits.MaxReason)+" are allowed")
 	}
 
-	s := c.Cluster().State()
-	if s.Level() < fsm.LevelStateful && !s.Instances.Has(id) { // the level may be out of date too
-		var err error
-		if s, err = c.StrongState(); err != nil {
-			return err
-		}
-	}
-
-	stop := fsm.StopInstances{Instances: []string{id}, Cause: cause, DeleteStandalone: s.Level() >= fsm.LevelStateful}
+	stop := fsm.StopInstances{Instances: []string{id}, Cause: cause, DeleteStandalone: true}
 	if _, err := c.Write(stop); err != nil {
 		return err
 	}

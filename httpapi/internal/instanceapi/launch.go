@@ -87,10 +87,6 @@ func launchOnce(c *api.Call, kind launchKind, req client.LaunchRequest) (w api.W
 
 func (h *Handlers) draftLaunch(c *api.Call, s *fsm.State, req client.LaunchRequest) (fsm.Command, string, error) {
 	cmd := fsm.LaunchOneInstance{Group: c.Param("group"), Environment: req.Environment}
-	if err := s.CheckLevel(cmd); err != nil {
-		return nil, "", err
-	}
-
 	var err error
 	cmd.Launch, err = h.place(c, s, req, cmd.Check)
 	return cmd, cmd.ID, err
@@ -99,7 +95,7 @@ func (h *Handlers) draftLaunch(c *api.Call, s *fsm.State, req client.LaunchReque
 func (h *Handlers) draftStandalone(c *api.Call, s *fsm.State, req client.LaunchRequest) (fsm.Command, string, error) {
 	template := c.Param("template")
 	cmd := fsm.LaunchStandalone{Template: template, Group: standaloneName(template), Environment: req.Environment}
-	if err := cmp.Or(s.CheckLevel(cmd), c.CheckReach(fsm.KindGroup, cmd.Group)); err != nil {
+	if err := c.CheckReach(fsm.KindGroup, cmd.Group); err != nil {
 		return nil, "", err
 	}
 
@@ -118,7 +114,7 @@ func standaloneName(template string) string {
 // place chooses the node of a launch. check returns the launch's group and template, or why it is refused.
 func (h *Handlers) place(c *api.Call, s *fsm.State, req client.LaunchRequest, check func(*fsm.State) (*fsm.Group, *fsm.Template, error)) (fsm.Launch, error) {
 	g, t, err := check(s)
-	if t != nil && (t.Driver != fsm.DriverDocker || s.Level() < fsm.LevelSafeguards) { // a container's deployer chooses its command anyway
+	if t != nil && t.Driver != fsm.DriverDocker { // a container's deployer chooses its command anyway
 		err = cmp.Or(h.checkLoaders(c, req.Environment), err)
 	}
 	if err != nil {

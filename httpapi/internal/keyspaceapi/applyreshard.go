@@ -30,9 +30,6 @@ func (h *Handlers) separateLayout(b *api.Batch, c *api.Call, described *fsm.Keys
 		warnOfLayout(b, described)
 		return nil
 	}
-	if b.State.Level() < fsm.LevelOperations && !b.Request.Reshard {
-		return nil
-	}
 
 	requested := described.DescribedLayout()
 	if requested.Equal(fsm.Layout{}) {

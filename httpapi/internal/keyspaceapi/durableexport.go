@@ -8,7 +8,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
@@ -26,12 +25,8 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 	}
 
 	prefix := c.Query.Get("prefix")
-	x := &export{keys: keys, read: keys.ReadShard}
+	x := &export{keys: keys, read: keys.ReadDurableShard, prefix: prefix}
 	a := assembler{gatherer: entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}}
-	if c.Cluster().State().Level() >= fsm.LevelProducts { // a shard may be larger than memory from then on
-		x.read, x.prefix = keys.ReadDurableShard, prefix
-		a.isOrdered = true
-	}
 
 	c.Complete, c.Stale = true, api.Ageless
 	return c.Stream(func(out *api.Stream) error {
@@ -47,17 +42,17 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 	})
 }
 
-// assembler passes on the whole keys of a shard: each once the next one begins if the entries come in their order, or else all at its end.
+// assembler passes on the whole keys of a shard, whose entries come in their order. It passes each on once the next one begins,
+// because a shard may be larger than memory.
 type assembler struct {
-	gatherer  entries.Gatherer
-	take      func(*durablekeys.Whole) error
-	isOrdered bool
-	lastKey   string
+	gatherer entries.Gatherer
+	take     func(*durablekeys.Whole) error
+	lastKey  string
 }
 
 func (a *assembler) add(page []*store.Entry) error {
 	for _, e := range page {
-		if key, _ := entries.RoleOf(e.Key); a.isOrdered && key != a.lastKey {
+		if key, _ := entries.RoleOf(e.Key); key != a.lastKey {
 			a.lastKey = key
 			if err := a.flush(); err != nil {
 				return err

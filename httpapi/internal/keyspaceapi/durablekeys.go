@@ -64,11 +64,8 @@ func (h *DurableHandlers) countDurableKeys(c *api.Call) error {
 	for _, census := range h.deps.Counter.CountDurableKeys(c.Ctx) {
 		counts := client.DurableCounts{
 			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, PausedKeys: census.PausedKeys, Partial: !census.IsComplete,
+			Receipts: census.Receipts.Count, ReceiptBytes: census.Receipts.Bytes, MessageBytes: census.MessageBytes, Tasks: census.Tasks,
 		}
-		if c.Cluster().State().Level() >= fsm.LevelProducts { // a node of an earlier release would be missing from them
-			counts.Receipts, counts.ReceiptBytes, counts.MessageBytes = census.Receipts.Count, census.Receipts.Bytes, census.MessageBytes
-		}
-		counts.Tasks = census.Tasks
 		counts.FailingAlarms, counts.FailingMessages = diagnosis.FailingOf(census.Group, reports, now)
 		out.Items = append(out.Items, counts)
 	}
@@ -128,7 +125,7 @@ func (h *DurableHandlers) listDurableKeys(ctx context.Context, c *api.Call, data
 		keys = append(keys, key)
 	})
 	if err == nil && !c.Query.Flag("failing") && !c.Query.Flag("paused") {
-		err = h.addSizes(ctx, c, data, keys, out.Items)
+		err = h.addSizes(ctx, data, keys, out.Items)
 	}
 	if err != nil {
 		return err
@@ -233,7 +230,7 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 	c.Complete, c.Stale = true, 0
 	out := client.DurableState{DurableKey: viewDurableKey(details.Summary), Values: []client.DurableValue{}}
 	if p.After == "" {
-		if err := h.addSizesOfKey(ctx, c, data, key, &out.DurableKey); err != nil {
+		if err := h.addSizesOfKey(ctx, data, key, &out.DurableKey); err != nil {
 			return err
 		}
 	}

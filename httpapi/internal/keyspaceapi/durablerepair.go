@@ -76,10 +76,6 @@ func (h *DurableHandlers) checkRepairs(c *api.Call) error {
 	if h.deps.Repairs == nil {
 		return api.Unavailable(c.Node() + " has no store")
 	}
-	if level := c.Cluster().State().Level(); level < fsm.LevelTurns {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but changing durable keys or listing their messages needs level %d", level, fsm.LevelTurns).
-			WithHint("finish the upgrade: every node must run the new version, without --hold-feature-level")
-	}
 	return nil
 }
 

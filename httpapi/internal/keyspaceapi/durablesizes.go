@@ -14,21 +14,9 @@ import (
 
 // This file has the receipts and waiting messages of durable keys: their sizes, and the route that drops stored responses.
 
-// checkSizes returns why the cluster cannot measure receipts or drop their responses; nil if it can.
-func (h *DurableHandlers) checkSizes(c *api.Call) error {
-	if h.deps.Repairs == nil {
-		return api.Unavailable(c.Node() + " has no store")
-	}
-	if level := c.Cluster().State().Level(); level < fsm.LevelProducts {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but listing empty keys or dropping responses needs level %d", level, fsm.LevelProducts).
-			WithHint("finish the upgrade: every node must run the new version, without --hold-feature-level")
-	}
-	return nil
-}
-
-// addSizes gives views the sizes of their keys, which are in the order of a list, if the cluster can measure them.
-func (h *DurableHandlers) addSizes(ctx context.Context, c *api.Call, data *fsm.Keyspace, keys []string, views []client.DurableKey) error {
-	if len(keys) == 0 || h.checkSizes(c) != nil {
+// addSizes gives views the sizes of their keys, which are in the order of a list, if this node has a store.
+func (h *DurableHandlers) addSizes(ctx context.Context, data *fsm.Keyspace, keys []string, views []client.DurableKey) error {
+	if len(keys) == 0 || h.deps.Repairs == nil {
 		return nil
 	}
 
@@ -47,8 +35,8 @@ func (h *DurableHandlers) addSizes(ctx context.Context, c *api.Call, data *fsm.K
 }
 
 // addSizesOfKey is [DurableHandlers.addSizes] for one key, which may have neither values nor an alarm.
-func (h *DurableHandlers) addSizesOfKey(ctx context.Context, c *api.Call, data *fsm.Keyspace, key string, view *client.DurableKey) error {
-	if h.checkSizes(c) != nil {
+func (h *DurableHandlers) addSizesOfKey(ctx context.Context, data *fsm.Keyspace, key string, view *client.DurableKey) error {
+	if h.deps.Repairs == nil {
 		return nil
 	}
 
@@ -70,7 +58,7 @@ func (h *DurableHandlers) listEmpty(ctx context.Context, c *api.Call, data *fsm.
 	if c.Query.Flag("failing") || c.Query.Flag("paused") {
 		return api.InvalidField("request", "", "empty", "cannot be combined with failing or paused")
 	}
-	if err := h.checkSizes(c); err != nil {
+	if err := h.checkRepairs(c); err != nil {
 		return err
 	}
 
@@ -108,7 +96,7 @@ func (h *DurableHandlers) dropResponses(c *api.Call) error {
 	if err != nil {
 		return err
 	}
-	if err := h.checkSizes(c); err != nil {
+	if err := h.checkRepairs(c); err != nil {
 		return err
 	}
 

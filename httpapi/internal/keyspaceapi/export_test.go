@@ -6,6 +6,6 @@ import (
 )
 
 // NewAssembler returns the function to which an export passes the pages of a shard.
-func NewAssembler(isOrdered bool) (add func([]*store.Entry) error) {
-	return (&assembler{isOrdered: isOrdered, take: func(*durablekeys.Whole) error { return nil }}).add
+func NewAssembler() (add func([]*store.Entry) error) {
+	return (&assembler{take: func(*durablekeys.Whole) error { return nil }}).add
 }

@@ -25,9 +25,6 @@ func (h *Handlers) importKeys(ctx context.Context, c *api.Call, keys Keys) error
 	if err != nil {
 		return err
 	}
-	if c.Cluster().State().Level() < fsm.LevelOperations {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot write batches of keys until every node is upgraded").WithHint("write the keys one by one")
-	}
 
 	release := h.reserveBuffer(ctx, c)
 	defer release()

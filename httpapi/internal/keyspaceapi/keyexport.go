@@ -35,9 +35,6 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "stores the durable keys of group %s, which cannot be exported as entries", k.Durable).
 			WithHint("use `paceline durable export %s`, or `paceline backup save`", k.Durable)
 	}
-	if c.Cluster().State().Level() < fsm.LevelOperations {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot export shards until every node is upgraded").WithHint("list the keys instead")
-	}
 
 	c.Complete, c.Stale = true, api.Ageless
 	return c.Stream(func(out *api.Stream) error {

@@ -208,7 +208,7 @@ func (h *Handlers) putKey(ctx context.Context, c *api.Call, keys Keys) error {
 }
 
 func (h *Handlers) deleteKey(ctx context.Context, c *api.Call, keys Keys) error {
-	condition, err := c.Condition(nil)
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}

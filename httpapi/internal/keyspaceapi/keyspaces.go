@@ -122,12 +122,11 @@ var keyspaceResource = api.Resource[fsm.Keyspace]{
 }
 
 func deleteKeyspace(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}
-	isForced := c.Query.Flag("force") && c.Cluster().State().Level() >= fsm.LevelProducts // no keyspace is linked before
-	return c.Remove(fsm.DeleteKeyspace{Keyspace: c.Param("keyspace"), IfRevision: revision, Force: isForced})
+	return c.Remove(fsm.DeleteKeyspace{Keyspace: c.Param("keyspace"), IfRevision: revision, Force: c.Query.Flag("force")})
 }
 
 // shardNumber returns the number of the shard that the path has by its number or its name.

@@ -70,9 +70,6 @@ func checkReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutCh
 	switch {
 	case k.IsResharding() || k.Layout().Equal(to):
 		change.method = client.ReshardNothing
-	case s.Level() < fsm.LevelOperations:
-		return change, fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "cannot get this layout while a node runs an older version, which can only add shards to a hash keyspace").
-			WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
 	case to.Strategy == fsm.ByRange && to.Shards == 1 && requested.Shards != 1:
 		return change, api.InvalidField("keyspace", k.Name, "splits", "must have at least one key for the strategy range").
 			WithHint("list the boundaries; to put all keys into a single shard, set shards to 1")
@@ -117,7 +114,7 @@ func (h *Handlers) reshardKeyspace(ctx context.Context, c *api.Call, keys Keys) 
 	if err != nil {
 		return err
 	}
-	condition, err := c.Condition(nil)
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func (h *Handlers) checkURLs(c *api.Call, s *fsm.State, n *fsm.Notifier) error {
 }
 
 func deleteNotifier(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

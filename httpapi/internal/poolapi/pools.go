@@ -92,7 +92,7 @@ func readPool(c *api.Call, body api.Decoder) (func(*uint64) fsm.Command, error) 
 }
 
 func deletePool(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

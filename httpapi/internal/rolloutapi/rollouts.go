@@ -17,11 +17,7 @@ func RolloutRoutes() []*api.Route {
 		return &api.Route{ID: verb + "-group", Method: http.MethodPost, Path: group + "/" + verb, Tag: tag, Summary: summary, Query: query,
 			Access: api.Operator, Write: true, Target: api.GroupTarget, Answer: fsm.Rollout{}, Headers: []string{client.HeaderWarning},
 			Handle: func(c *api.Call) error {
-				id, err := expectedRollout(c)
-				if err != nil {
-					return err
-				}
-				return steerRollout(c, command(c, c.Param("group"), id))
+				return steerRollout(c, command(c, c.Param("group"), c.Query.Number(ifRollout.Name, 0)))
 			}}
 	}
 	return []*api.Route{
@@ -49,20 +45,6 @@ func RolloutRoutes() []*api.Route {
 }
 
 var ifRollout = api.Param{Name: "rollout", Kind: "integer", Doc: "Act only if this is the ID of the group's latest rollout."}
-
-// expectedRollout returns the rollout that a command is to insist on; 0 for any. Older nodes would ignore it, and
-// a rollback must work during an upgrade too, so until then this node checks it beforehand.
-func expectedRollout(c *api.Call) (int, error) {
-	id := c.Query.Number(ifRollout.Name, 0)
-	if id == 0 || c.Cluster().State().Level() >= fsm.LevelCanaries {
-		return id, nil
-	}
-	s, err := c.StrongState()
-	if err != nil || s.Requests.Has(fsm.RequestIDFrom(c.Ctx)) { // a request that is sent again gets its first response
-		return 0, err
-	}
-	return 0, s.CheckNewestRollout(c.Param("group"), id)
-}
 
 func listAllRollouts(c *api.Call) error {
 	p, s, err := c.StatePage()

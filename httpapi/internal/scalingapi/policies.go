@@ -148,18 +148,11 @@ func checkPolicy(c *api.Call, p *fsm.Policy) error {
 	if len(problems) > 0 {
 		return &fsm.Error{Kind: fsm.Invalid, Noun: "policy", Key: policyKey(c), Message: "is not valid", Fields: problems}
 	}
-
-	// Apply does not parse cron expressions, so the state's own gate cannot see this.
-	level := c.Cluster().State().Level()
-	if p.Schedule != nil && level >= fsm.LevelAutoscaling && level < policy.LevelOfSchedule(p.Schedule) {
-		return fsm.Errorf(fsm.Unavailable, "cluster", "", "is at feature level %d, but Sunday as 7 or at the end of a range needs level %d", level, policy.LevelOfSchedule(p.Schedule)).
-			WithHint("write Sunday as 0, as in 6,0, or upgrade every node first")
-	}
 	return nil
 }
 
 func deletePolicy(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}

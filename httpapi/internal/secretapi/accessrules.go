@@ -21,7 +21,7 @@ func (h *Handlers) CheckAccessRules(c *api.Call, g *fsm.Group) error {
 	if service == nil || service.IsInternal() {
 		return nil
 	}
-	isPut := c.Route.Method == http.MethodPut && c.Cluster().State().Level() >= fsm.LevelSafeguards
+	isPut := c.Route.Method == http.MethodPut
 	if !isPut && service.BasicAuthSecret == "" {
 		return nil
 	}

@@ -88,16 +88,6 @@ func isSticky(s *fsm.State, group string) bool {
 	return err == nil
 }
 
-// checkStickyData refuses data for a sticky group while some node may not know it. The command would refuse it too,
-// but with the advice to change the strategy.
-func checkStickyData(s *fsm.State, group string) error {
-	if s.Level() >= fsm.LevelApplications || !isSticky(s, group) {
-		return nil
-	}
-	return fsm.Errorf(fsm.Conflict, "group", group, "has sticky sessions, which can have data only from feature level %d", fsm.LevelApplications).
-		WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
-}
-
 // renewData records a use of a session that the proxies do not see, if its data needs that. A failure is not the
 // caller's concern: the next use tries again.
 func (h *Handlers) renewData(c *api.Call, s *fsm.State, group, id string) {
@@ -153,14 +143,7 @@ func (h *Handlers) putSessionData(c *api.Call) error {
 	if err := cmd.Validate(); err != nil {
 		return err
 	}
-	if err := c.ConfirmRefusal(func(s *fsm.State) error { return checkStickyData(s, cmd.Group) }); err != nil {
-		return err
-	}
-	cmd.IfRevision, err = c.Condition(func(s *fsm.State) bool {
-		_, err := h.findData(c, s, cmd.Session)
-		return err == nil
-	})
-	if err != nil {
+	if cmd.IfRevision, err = c.WantedRevision(); err != nil {
 		return err
 	}
 	w, err := h.deps.SessionData.Put(c.Ctx, cmd)
@@ -181,7 +164,7 @@ func (h *Handlers) deleteSessionData(c *api.Call) error {
 		return err
 	}
 	cmd := affinity.DeleteSessionData{Group: c.Param("group"), Session: id}
-	if cmd.IfRevision, err = c.Condition(nil); err != nil {
+	if cmd.IfRevision, err = c.Condition(); err != nil {
 		return err
 	}
 	if c.Index, err = h.deps.SessionData.Delete(c.Ctx, cmd); err != nil {

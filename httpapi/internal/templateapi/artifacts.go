@@ -59,9 +59,6 @@ func (h *Handlers) beginUpload(c *api.Call) (string, *fsm.State, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if err := s.CheckLevel(fsm.PutArtifact{}); err != nil { // before the file is sent in vain
-		return "", nil, err
-	}
 	c.Waited, c.Index = true, 0 // the response reflects a later state
 	_ = http.NewResponseController(c.Writer()).SetWriteDeadline(time.Now().Add(limits.UploadTimeout + limits.AnswerTimeout))
 	return digest, s, c.ConfirmToken()

@@ -30,16 +30,13 @@ func (h *Handlers) prepareForDriver(c *api.Call, t *fsm.Template) error {
 	if err := fsm.CheckDriver(t); err != nil {
 		return err
 	}
-	if err := checkContainerPort(c, t); err != nil {
-		return err
-	}
 	if t.Driver != fsm.DriverDocker || t.Artifact != "" {
 		return nil
 	}
 	if ref, err := fsm.ParseImage(t.Image); err != nil || ref.Digest != "" || h.deps.Images == nil {
 		return err
 	}
-	s, err := c.StrongState() // a node that is behind may know an old level, and too few nodes
+	s, err := c.StrongState() // a node that is behind may know an old level, or lack the registry secret
 	if err != nil {
 		return err
 	}
@@ -53,21 +50,6 @@ func (h *Handlers) prepareForDriver(c *api.Call, t *fsm.Template) error {
 		t.Image, err = h.deps.Images.ResolveImage(c.Ctx, t.Image)
 	}
 	return err
-}
-
-// checkContainerPort refuses a health check of the container's own port while a node would not understand it.
-func checkContainerPort(c *api.Call, t *fsm.Template) error {
-	if !t.ChecksContainerPort() {
-		return nil
-	}
-
-	return c.ConfirmRefusal(func(s *fsm.State) error {
-		if s.Level() >= fsm.LevelApplications {
-			return nil
-		}
-		return fsm.Errorf(fsm.Conflict, "template", t.Name, "cannot name the container's port in healthCheck.port until every node is upgraded").
-			WithHint("omit healthCheck.port: the check then goes to the same port")
-	})
 }
 
 // resolvePrivateImage pins an image with the template's registry secret. The caller chooses the

@@ -144,16 +144,14 @@ func (h *Handlers) newTemplateResource() api.Resource[fsm.Template] {
 			if err := checkPrice(c, t); err != nil {
 				return nil, err
 			}
-			if err := checkArtifacts(c, t); err != nil {
-				return nil, err
-			}
 			if err := h.prepareForDriver(c, t); err != nil {
 				return nil, err
 			}
+			h.judgeLoaders(&cmd)
 			return func(revision *uint64) fsm.Command {
 				cmd.IfRevision = revision
 				return cmd
-			}, h.judgeLoaders(c, &cmd)
+			}, nil
 		},
 		Keep: func(row, patch map[string]any) {
 			client.DropCheckFields(row, patch)
@@ -185,53 +183,22 @@ func checkPrice(c *api.Call, t *fsm.Template) error {
 
 // judgeLoaders notes in a command which of the template's variables that make
 // programs load code this node allows in a new version, and which it refuses.
-func (h *Handlers) judgeLoaders(c *api.Call, cmd *fsm.PutTemplate) error {
-	loaders := fsm.Loaders(cmd.Template.Environment)
-	if len(loaders) == 0 {
-		return nil
-	}
-	s, err := c.StrongState() // a node that is behind may know an old level
-	if err != nil || s.Level() < fsm.LevelTruth {
-		return err
-	}
-	for _, name := range loaders {
+func (h *Handlers) judgeLoaders(cmd *fsm.PutTemplate) {
+	for _, name := range fsm.Loaders(cmd.Template.Environment) {
 		if permit.AllowsVariable(h.deps.AllowEnv, name) {
 			cmd.Template.AllowedEnv = append(cmd.Template.AllowedEnv, name)
 		} else {
 			cmd.RefusedEnv = append(cmd.RefusedEnv, name)
 		}
 	}
-	return nil
 }
 
 func deleteTemplate(c *api.Call) error {
-	revision, err := c.Condition(nil)
+	revision, err := c.Condition()
 	if err != nil {
 		return err
 	}
 	return c.Remove(fsm.DeleteTemplate{Template: c.Param("template"), IfRevision: revision})
-}
-
-// checkArtifacts refuses the write of a template with an artifact that the caller may not use. From
-// [fsm.LevelApplications] on, the command does that; below, it accepts one that only a copy from a backup uses.
-func checkArtifacts(c *api.Call, t *fsm.Template) error {
-	digests := t.Artifacts()
-	if !c.Route.Write || len(c.Caller.Groups) == 0 || len(digests) == 0 || c.Cluster().State().Level() >= fsm.LevelApplications {
-		return nil
-	}
-
-	s, err := c.StrongState()
-	if err != nil {
-		return err
-	}
-	for _, digest := range digests {
-		if a, exists := s.Artifacts.Get(digest); exists && !s.MayUseArtifact(c.Caller, a) {
-			err := fsm.ErrNotCovered(c.Caller, "artifact", digest).WithHint("upload it with this token: paceline artifact upload FILE")
-			c.Note(err)
-			return err
-		}
-	}
-	return nil
 }
 
 func templateEvent(c fsm.Change, t *fsm.Template) (client.Event, bool) {

@@ -139,7 +139,7 @@ func confirmedRevision(c *api.Call) (*uint64, error) {
 		return nil, api.InvalidField("request", "", "If-Match", "is required, to confirm the change").
 			WithHint("read the volume, and send its ETag")
 	}
-	return c.Condition(nil)
+	return c.Condition()
 }
 
 func deleteVolume(c *api.Call) error {

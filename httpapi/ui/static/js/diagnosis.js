@@ -3,12 +3,12 @@ import { sentence } from './words.js'
 
 /**
  * @typedef {{ code?: string, name?: string }} Ref
- * @typedef {Ref & { kind: string, since?: string, message: string, summary?: string, detail?: string, hint?: string, cause?: Ref }} StatusProblem
+ * @typedef {Ref & { code: string, kind: string, since?: string, message: string, summary: string, detail?: string, hint?: string, cause?: Ref }} StatusProblem
  * @typedef {{ problems: StatusProblem[], warnings: StatusProblem[] }} State
  * @typedef {object} Finding
  * @property {string} key
  * @property {string} level "bad" for a problem, "watch" for a warning
- * @property {string} code empty if the node is too old for codes
+ * @property {string} code
  * @property {string} kind
  * @property {string} name
  * @property {number} since 0 if unknown
@@ -42,18 +42,17 @@ const capitalize = (text = '') => /^\S+\//.test(text) ? text : sentence(text)
 const keyOf = ({ code, name = '' }) => `${code}/${name}`
 
 /**
- * An older node sends no summary, so its whole message is the title.
  * @param {StatusProblem} p
  * @param {string} level
  * @returns {Finding}
  */
 function describe(p, level) {
-  const { code = '', kind, name = '' } = p
+  const { code, kind, name = '' } = p
 
   return {
-    key: keyOf({ code: code || p.message, name }), level, code, kind, name,
+    key: keyOf(p), level, code, kind, name,
     since: Date.parse(p.since ?? '') || 0,
-    title: sentence(p.summary ?? p.message), detail: capitalize(p.detail), hint: p.hint ?? '',
+    title: sentence(p.summary), detail: capitalize(p.detail), hint: p.hint ?? '',
     href: name ? PAGES.get(kind)?.replace('NAME', encodeURIComponent(subjectOf(p))) : undefined,
   }
 }

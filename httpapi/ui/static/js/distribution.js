@@ -76,7 +76,7 @@ function stickySessions({ summary, groups, moves }, columns, note) {
   const sticky = groups.filter(g => g.service?.stickiness?.strategy === 'sticky')
 
   /** @type {StickyGroup[]} */
-  const listed = summary.stickyGroups ?? sticky // an older node sends no counts
+  const listed = summary.stickyGroups ?? sticky // the status may not have the first sticky group yet
   const rows = shown(listed).map(g => {
     const trouble = g.orphaned ? { remark: `${num(g.orphaned)} waiting for a new instance`, tone: 'short' } : {}
     const history = movesOf(moves, 'session', g.name)

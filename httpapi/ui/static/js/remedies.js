@@ -235,7 +235,7 @@ const TABLE = [
 export const remedies = new Map(TABLE.flatMap(([codes, remedy]) => codes.split(' ').map(code => /** @type {[string, Remedy]} */ ([code, remedy]))))
 
 /**
- * Draws the controls for a finding. One without a code, or with that of a newer node, has none.
+ * Draws the controls for a finding. One with the code of a newer node has none.
  * @param {Finding} f
  */
 export function remedyFor(f) {

@@ -47,9 +47,8 @@ async function download(l, name) {
     for (let at = 0; at < end && parts.at(-1)?.byteLength !== 0;) {
       const { bytes, next } = await chunk(l.name, `offset=${at}`)
       parts.push(bytes)
-      at = next ?? fail()
+      at = next
     }
-    if (end === null) fail()
     const href = URL.createObjectURL(new Blob(parts, { type: 'text/plain' }))
     Object.assign(document.createElement('a'), { href, download: name }).click()
     setTimeout(() => URL.revokeObjectURL(href), 60_000)
@@ -59,5 +58,3 @@ async function download(l, name) {
   l.saving = false
   draw()
 }
-
-function fail() { throw new Error('the responding node runs an older version; open the UI on that node') }

@@ -43,7 +43,7 @@ export function openLog(name, extend) {
 }
 
 /**
- * Reads a part of an instance's output. An older node hides next, the offset after it, from the page of another node.
+ * Reads a part of an instance's output; next is the offset after it.
  * @param {string} path
  * @param {string} query
  */
@@ -51,8 +51,7 @@ export async function chunk(path, query) {
   const res = await call(`${path}?${query}`, { headers: { Accept: 'text/plain' } })
   if (!res.ok) throw await problem(res)
 
-  const next = res.headers.get('Paceline-Log-Offset')
-  return { bytes: await res.arrayBuffer(), next: next ? Number(next) : null }
+  return { bytes: await res.arrayBuffer(), next: Number(res.headers.get('Paceline-Log-Offset')) }
 }
 
 /**

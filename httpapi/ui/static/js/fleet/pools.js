@@ -21,7 +21,7 @@ import { ago, count, sentence } from '../words.js'
  */
 
 /**
- * The pools with their machines; none while that is unknown, or if the node is too old for them.
+ * The pools with their machines; none while that is unknown.
  * @returns {Pool[]}
  */
 const allPools = () => read('/v1/pools').value?.items ?? []

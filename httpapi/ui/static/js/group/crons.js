@@ -6,7 +6,7 @@ import { quote } from '../shell.js'
 import { may, read } from '../store.js'
 import { ago, count, ms, now } from '../words.js'
 import { runLog } from './runs.js'
-import { advice, answer, capital, entries, entry, hrefOf, ifSupported, pathOf, when } from './shared.js'
+import { advice, answer, capital, entries, entry, hrefOf, pathOf, when } from './shared.js'
 
 /**
  * @typedef {{ name: string }} Group
@@ -22,7 +22,7 @@ const FAILURES = ['failed', 'unknown', 'missed']
 
 /** @param {Group} g */
 export function crons(g) {
-  return ifSupported(read(pathOf(g, 'crons')), 'scheduled runs', (/** @type {{ items: Cron[] }} */ { items }) => [
+  return known(read(pathOf(g, 'crons')), (/** @type {{ items: Cron[] }} */ { items }) => [
     answer(headline(items)),
     items.length === 0 && advice('A cron runs a command on a schedule, with the group’s program and settings:',
       `paceline cron create ${g.name} NAME --at '0 3 * * *' -- COMMAND`),

@@ -127,9 +127,9 @@ function follow(log, i, every) {
  * @param {Instance} i as it was when the chunk was requested
  * @param {Awaited<ReturnType<typeof nextChunk>>} read
  */
-function merge(log, source, i, { bytes, next, isStamped }) {
+function merge(log, source, i, { bytes, next }) {
   const from = source.offset
-  const isBehind = from !== null && next !== null && next - from >= CHUNK
+  const isBehind = from !== null && next - from >= CHUNK
 
   source.offset = isBehind ? null : next
   source.isRead = true
@@ -138,27 +138,20 @@ function merge(log, source, i, { bytes, next, isStamped }) {
 
   if (from === null) source.unfinished = undefined
   const kept = log.lines.filter(line => from === null ? line.source !== source : line !== source.unfinished)
-  const added = parse(log, source, i, source.decoder.decode(bytes, { stream: true }), isStamped)
+  const added = parse(log, source, i, source.decoder.decode(bytes, { stream: true }))
 
   log.lines = [...kept, ...added].sort((a, b) => a.at - b.at).slice(-KEPT)
 }
 
 /**
- * Reads a chunk with the time of each line, or without if the node is too old for that.
+ * Reads a chunk with the time of each line.
  * @param {Instance} i
  * @param {number | null} offset
  */
-async function nextChunk(i, offset) {
+function nextChunk(i, offset) {
   const path = `/v1/instances/${i.id}/logs`
   const query = offset === null ? `tail=${TAIL}` : `offset=${offset}`
-
-  try {
-    return { ...await chunk(path, `${query}&timestamps=true`), isStamped: true }
-  } catch (err) {
-    const { errors = [] } = /** @type {{ errors?: { field: string }[] }} */ (err)
-    if (!errors.some(e => e.field === 'timestamps')) throw err
-  }
-  return { ...await chunk(path, query), isStamped: false }
+  return chunk(path, `${query}&timestamps=true`)
 }
 
 /**
@@ -168,15 +161,14 @@ async function nextChunk(i, offset) {
  * @param {Source} source
  * @param {Instance} i
  * @param {string} text
- * @param {boolean} isStamped
  */
-function parse(log, source, i, text, isStamped) {
+function parse(log, source, i, text) {
   const isFinished = text.endsWith('\n')
   const arrival = now()
 
   const lines = text.replace(/\n$/, '').split('\n').map((line, k) => {
     const begun = k === 0 ? source.unfinished : undefined
-    const stamp = isStamped ? line.match(STAMP)?.[0] ?? '' : ''
+    const stamp = line.match(STAMP)?.[0] ?? ''
     const written = Date.parse(stamp.trim())
     const raw = ((begun?.raw ?? '') + line.slice(stamp.length)).slice(0, LINE + 1)
 

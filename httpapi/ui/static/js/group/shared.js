@@ -4,7 +4,7 @@ import { command } from '../hint.js'
 import { unreachable } from '../judge.js'
 import { look } from '../lineup.js'
 import { memo } from '../memo.js'
-import { known, param, setParams, table } from '../parts.js'
+import { param, setParams, table } from '../parts.js'
 import { read, state } from '../store.js'
 import { ago, num, short } from '../words.js'
 
@@ -30,9 +30,6 @@ export const capital = text => text.charAt(0).toUpperCase() + text.slice(1)
 export const span = text => text.replace(/(\dm)0s\b/g, '$1').replace(/(\dh)0m\b/g, '$1')
 export const sentence = text => text ? capital(span(text)) + '. ' : ''
 export const when = at => h('time', { datetime: at, title: at }, ago(at) === 'now' ? 'just now' : ago(at) + ' ago')
-
-/** Draws a reading of a route that older nodes do not have. */
-export const ifSupported = (reading, what, view) => reading.status === 404 ? answer(`The responding node is too old to list ${what}`) : known(reading, view)
 
 /** The first line of a part, with its acts. */
 export const answer = (text, ...acts) => h('div', { class: 'group-answer' }, h('h2', null, text), h('div', { class: 'acts' }, acts))

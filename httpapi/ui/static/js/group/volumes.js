@@ -1,8 +1,9 @@
 // A group's volumes: where each is, how large, how far its move is, and which retired copies are left.
 import { h } from '../dom.js'
+import { known } from '../parts.js'
 import { read, state } from '../store.js'
 import { bytes, count, names } from '../words.js'
-import { advice, answer, capital, entries, entry, hrefOf, ifSupported, when } from './shared.js'
+import { advice, answer, capital, entries, entry, hrefOf, when } from './shared.js'
 
 /**
  * @typedef {{ name: string }} Group
@@ -68,7 +69,7 @@ function whereabouts(v) {
  * @param {Group} g
  */
 export function volumes(g) {
-  return ifSupported(read(`/v1/volumes?group=${g.name}`), 'volumes', (/** @type {{ items: Volume[] }} */ { items }) => {
+  return known(read(`/v1/volumes?group=${g.name}`), (/** @type {{ items: Volume[] }} */ { items }) => {
     if (items.length === 0) {
       return [answer('No volumes'), advice('A volume is a directory on one node that outlives the instance:', `paceline deploy ${g.name} --volume NAME[:PATH]`)]
     }

@@ -1,8 +1,8 @@
 // Keyspaces and shards as people read them.
 import { bytes, count } from '../words.js'
 
-/** The slots or keys of a shard, or of a part of the shard map. Nodes of release 0.3.0 report no slots for a part. */
-export function span(k, { shard, first = shard, last = shard, firstSlot = '?', lastSlot = '?' }) {
+/** The slots or keys of a shard, or of a part of the shard map. */
+export function span(k, { shard, first = shard, last = shard, firstSlot, lastSlot }) {
   if (k.strategy !== 'range') return `slots ${firstSlot}–${lastSlot}`
   const from = k.splits?.[first - 1], to = k.splits?.[last]
   return from && to ? `keys from “${from}”, before “${to}”` : from ? `keys from “${from}”` : to ? `keys before “${to}”` : 'all keys'

@@ -44,7 +44,7 @@ export function judgeTraffic(d, name) {
     main && `Main cause: ${main.text[0].toLowerCase() + main.text.slice(1)}.`,
     causes.some(c => !c.isError) && 'Some requests are being rate limited.',
     out > 0 && `${count(out, 'instance is', 'instances are')} ejected.`,
-    d.missing.length > 0 && `No data from ${some(d.missing)} (unreachable or running an older version).`,
+    d.missing.length > 0 && `No data from ${some(d.missing)} (unreachable).`,
   ].filter(Boolean)
   const say = (title, level = notes.length ? 'watch' : 'ok') =>
     ({ level, title, detail: notes.join(' ') || `Collected from the proxies on all nodes every ${d.stepMs / 1000} seconds.` })
