@@ -44,11 +44,11 @@ type BackupSummary struct {
 	// Parts are the artifacts, keyspaces and dumps of volumes.
 	Parts []BackupPart `json:"parts,omitempty"`
 	// VolumeIDs are those of the volumes of which it has a good copy. That of a missing volume is none, nor is
-	// that of a new version which has not been healthy. They are omitted below feature level 12.
+	// that of a new version which has not been healthy.
 	VolumeIDs []string `json:"volumeIds,omitempty"`
 	// EmptyVolumes are the volumes, as GROUP/NAME, whose files were saved and have no data: a program may keep it in memory.
 	EmptyVolumes []string `json:"emptyVolumes,omitempty"`
-	// EmptyVolumeIDs are the VolumeIDs of those volumes. They are omitted below feature level 13.
+	// EmptyVolumeIDs are the VolumeIDs of those volumes.
 	EmptyVolumeIDs []string `json:"emptyVolumeIds,omitempty"`
 	// LeftOut is the data that the backup does not have.
 	LeftOut []BackupOmission `json:"leftOut,omitempty"`
@@ -191,12 +191,12 @@ type BackupConfirmation struct {
 	CreatedAt time.Time `json:"createdAt"`
 	// VolumeIDs are those of the volumes of which it has a good copy.
 	VolumeIDs []string `json:"volumeIds"`
-	// EmptyVolumeIDs are those of them whose copy has no data. They require feature level 13.
+	// EmptyVolumeIDs are those of them whose copy has no data.
 	EmptyVolumeIDs []string `json:"emptyVolumeIds,omitempty"`
 }
 
 // ConfirmBackup tells the cluster that the file of [Client.SaveBackup] is safely stored, so that it counts as the last
-// backup of its volumes. It requires feature level 12.
+// backup of its volumes.
 func (c *Client) ConfirmBackup(ctx context.Context, s *BackupSummary, opts ...Option) error {
 	stored := BackupConfirmation{CreatedAt: s.CreatedAt, VolumeIDs: s.VolumeIDs, EmptyVolumeIDs: s.EmptyVolumeIDs}
 	return c.act(ctx, http.MethodPost, path("backup", "confirm"), stored, opts)
@@ -221,7 +221,7 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 	return last.Report, err
 }
 
-// setGiven sets the parameters that are not empty. An older node refuses one that it does not know.
+// setGiven sets the parameters that are not empty.
 func setGiven(query url.Values, lists map[string][]string) {
 	for name, list := range lists {
 		if len(list) > 0 {

@@ -10,7 +10,7 @@ import (
 type BusyKeys struct {
 	// Keys has the busiest key first.
 	Keys []BusyKey `json:"keys"`
-	// MissingNodes have not responded, or run release 0.7.0 or an earlier one. The keys that they lead are left out.
+	// MissingNodes have not responded. The keys that they lead are left out.
 	MissingNodes []string `json:"missingNodes,omitempty"`
 }
 

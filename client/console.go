@@ -34,10 +34,9 @@ type Console struct {
 	// Started is called when the command has started, before any input or output. Its error kills the command. It may be nil.
 	Started func() error
 
-	// User replaces the user of a container for Exec, as [RunRequest].User does for a run. It requires feature level 14.
+	// User replaces the user of a container for Exec, as [RunRequest].User does for a run.
 	User string
-	// Environment has further variables for a command in a container. The cluster does not store their values. It requires
-	// feature level 14.
+	// Environment has further variables for a command in a container. The cluster does not store their values.
 	Environment map[string]string
 }
 

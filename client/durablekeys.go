@@ -21,7 +21,7 @@ type DurableKey struct {
 	// Bytes is the size of their names and JSON.
 	Bytes int `json:"bytes"`
 	// Receipts is the number of its receipts, which keep requests and messages from running twice. Like the next three fields,
-	// it is omitted if it is zero, below feature level 16, in a list of failing or paused keys, and on later pages of a key's values.
+	// it is omitted if it is zero, in a list of failing or paused keys, and on later pages of a key's values.
 	Receipts int `json:"receipts,omitempty"`
 	// ReceiptBytes is about their size, with their stored responses.
 	ReceiptBytes int `json:"receiptBytes,omitempty"`
@@ -106,7 +106,7 @@ type DurableCounts struct {
 	Keys int `json:"keys"`
 	// Messages is the number of waiting messages, including those that are not due yet.
 	Messages int `json:"messages"`
-	// MessageBytes is about the size of one copy of them. Like the next two fields, it is omitted below feature level 16.
+	// MessageBytes is about the size of one copy of them.
 	MessageBytes int `json:"messageBytes,omitempty"`
 	// Receipts is the number of receipts, which keep requests and messages from running twice.
 	Receipts int `json:"receipts,omitempty"`
@@ -155,7 +155,7 @@ type DroppedResponses struct {
 }
 
 // DropDurableResponses drops the headers and bodies of the responses that a group has stored for Idempotency-Keys. A repeated
-// request then gets only its status, and does not run again. It needs feature level 16, and is safe to repeat.
+// request then gets only its status, and does not run again. It is safe to repeat.
 func (c *Client) DropDurableResponses(ctx context.Context, group string, opts ...Option) (*DroppedResponses, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-responses")
 	return c.exchange[DroppedResponses](ctx, http.MethodDelete, at, nil, append([]Option{unkeyed}, opts...))

@@ -14,7 +14,7 @@ type DurableTurns struct {
 	Turns []DurableTurn `json:"turns"`
 	// Since is the time after which the list has all turns of the present nodes. It may have earlier turns too, above all failed ones.
 	Since time.Time `json:"since"`
-	// MissingNodes are down, have not responded, or run release 0.7.0 or an earlier one. The turns that they have run are left out.
+	// MissingNodes are down or have not responded. The turns that they have run are left out.
 	MissingNodes []string `json:"missingNodes,omitempty"`
 }
 

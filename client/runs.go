@@ -12,7 +12,7 @@ import (
 type RunRequest struct {
 	// Command is the executable, named as in a template, and its arguments. No shell reads it. It is required without OwnCommand.
 	Command []string `json:"command,omitempty"`
-	// OwnCommand runs what an instance would run, in place of Command. It requires feature level 13.
+	// OwnCommand runs what an instance would run, in place of Command.
 	OwnCommand bool `json:"ownCommand,omitempty"`
 	// Args replace the template's args, and need OwnCommand. A container keeps its entry point.
 	Args []string `json:"args,omitempty"`
@@ -24,8 +24,7 @@ type RunRequest struct {
 	Version int `json:"version,omitempty"`
 	// Interactive connects the command to a console. It starts only if its creator attaches within 30 seconds of its placement.
 	Interactive bool `json:"interactive,omitempty"`
-	// User replaces the user of a container: a name or a UID, with an optional :GROUP or :GID. Root needs a node that allows it. It
-	// requires feature level 14.
+	// User replaces the user of a container: a name or a UID, with an optional :GROUP or :GID. Root needs a node that allows it.
 	User string `json:"user,omitempty"`
 }
 

@@ -86,7 +86,7 @@ type StatusProblem struct {
 	Message string `json:"message"`
 	// Hint says what to do.
 	Hint string `json:"hint,omitempty"`
-	// Summary is the beginning of Message, short enough for a heading. Older nodes and notifiers omit it, like Detail and Cause.
+	// Summary is the beginning of Message, short enough for a heading. Notifiers omit it, like Detail and Cause.
 	Summary string `json:"summary,omitempty"`
 	// Detail is the rest of Message, such as the reason for a failure.
 	Detail string `json:"detail,omitempty"`

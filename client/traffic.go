@@ -64,7 +64,7 @@ type TrafficDetails struct {
 	Nodes map[string]map[string]InstanceTraffic `json:"nodes"`
 	// Ejections are the active ejections.
 	Ejections []Ejection `json:"ejections"`
-	// Missing lists the nodes excluded from the figures because they did not respond or their version is too old.
+	// Missing lists the nodes excluded from the figures because they did not respond.
 	Missing []string `json:"missing"`
 }
 

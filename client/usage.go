@@ -37,7 +37,7 @@ type MachineUsage struct {
 	DockerDiskBytes int64 `json:"dockerDiskBytes,omitempty"`
 	// DockerDiskTotalBytes is the size of that file system.
 	DockerDiskTotalBytes int64 `json:"dockerDiskTotalBytes,omitempty"`
-	// DiskBytes is the unavailable space on the file system with the node's data directory; older nodes omit it.
+	// DiskBytes is the unavailable space on the file system with the node's data directory.
 	DiskBytes int64 `json:"diskBytes,omitempty"`
 	// DiskTotalBytes is the size of that file system.
 	DiskTotalBytes int64 `json:"diskTotalBytes,omitempty"`

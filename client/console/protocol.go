@@ -75,7 +75,7 @@ type Request struct {
 	Command []string `json:"command,omitempty"`
 	// Terminal asks for a pseudo-terminal.
 	Terminal *Terminal `json:"terminal,omitempty"`
-	// User replaces the user of a container, and Environment has further variables. Nodes before feature level 14 ignore both.
+	// User replaces the user of a container, and Environment has further variables.
 	User        string            `json:"user,omitempty"`
 	Environment map[string]string `json:"environment,omitempty"`
 }

@@ -39,8 +39,8 @@ on, and the command fails. If the node already runs that binary, nothing happens
 The command first waits for runs on this node to end, and until the other nodes
 have a quorum and a replica of each in-memory keyspace.
 
-A change of the unit or its environment needs a restart, and so does a node of
-release 0.3.0 or earlier. The exit code is 4 if no node can be upgraded in place.`,
+A change of the unit or its environment needs a restart. The exit code is 4 if
+no node can be upgraded in place.`,
 		Example: `  sudo install paceline /usr/local/bin/ && sudo paceline upgrade
   paceline upgrade --data-dir data/n1 --drain 10m --unsupervised`,
 		Args: command.NoArgs,

@@ -28,7 +28,7 @@ func webhooks(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Defer(receiver.Close)
 
 	c := clusterOf(ts)
-	c.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "password", Sealed: []byte("hunter2")})
+	c.Must(fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "password", Sealed: []byte("hunter2")})
 	for _, name := range []string{"hook", "beat", "gone"} {
 		c.Must(fsm.PutSecret{Secret: name, Sealed: []byte(receiver.URL + "/" + name + "\n")})
 	}

@@ -14,15 +14,13 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/kindtest"
 )
 
-// withSamples runs a check on a cluster that has the sample of every kind that its level knows.
-func withSamples(t *testing.T, level int, check func(*kindWorld)) {
+// withSamples runs a check on a cluster that has the sample of every kind.
+func withSamples(t *testing.T, check func(*kindWorld)) {
 	t.Helper()
 	found := conforms(func() {
-		w := newKindWorld(t, "01PRODUCTION", level).withBasics()
+		w := newKindWorld(t, "01PRODUCTION", fsm.NewestLevel).withBasics()
 		for _, s := range kindtest.Samples() {
-			if fsm.LevelOf("table "+s.Kind.Table) <= level {
-				w.do(s.Create...)
-			}
+			w.do(s.Create...)
 		}
 		check(w)
 	})
@@ -32,7 +30,7 @@ func withSamples(t *testing.T, level int, check func(*kindWorld)) {
 }
 
 func TestRebuiltClusterPlansNoChange(t *testing.T) {
-	withSamples(t, fsm.NewestLevel, func(old *kindWorld) {
+	withSamples(t, func(old *kindWorld) {
 		dir := filepath.Join(old.dir, "export")
 		old.paceline(0, "export", dir)
 		old.paceline(0, "plan", "-f", dir, "--prune")
@@ -57,16 +55,9 @@ func TestRebuiltClusterPlansNoChange(t *testing.T) {
 	})
 }
 
-// A cluster that is held at level 11, and a client of that level, can still plan what they export.
+// A client of level 11 can still plan what it exports.
 func TestExportOmitsNewerKinds(t *testing.T) {
-	withSamples(t, fsm.LevelOperations, func(w *kindWorld) {
-		dir := filepath.Join(w.dir, "export")
-		out := w.paceline(0, "export", dir)
-		expect(strings.Contains(out, "kind backup-schedule is not exported"), "no note in:\n%s", out)
-		w.paceline(0, "plan", "-f", dir, "--prune")
-	})
-
-	withSamples(t, fsm.NewestLevel, func(w *kindWorld) {
+	withSamples(t, func(w *kindWorld) {
 		var export client.ApplyRequest
 		res := w.want(http.StatusOK, fsm.RoleAdmin, request(http.MethodGet, "/v1/export"))
 		expect(json.Unmarshal(res.Body.Bytes(), &export) == nil, "%s", res.Body)
@@ -83,7 +74,7 @@ func TestFilesLoseNothingUnreviewed(t *testing.T) {
 	const acme = "kind: acme\ndirectory: https://ca.test/directory\n"
 	const schedule = "kind: backup-schedule\nname: nightly\nat: 0 3 * * *\ndir: backups\n"
 
-	withSamples(t, fsm.NewestLevel, func(w *kindWorld) {
+	withSamples(t, func(w *kindWorld) {
 		for _, c := range []struct {
 			file, flag string
 			code       int
@@ -109,7 +100,7 @@ func TestFilesLoseNothingUnreviewed(t *testing.T) {
 }
 
 func TestFilesDoNotResumeACME(t *testing.T) {
-	withSamples(t, fsm.NewestLevel, func(w *kindWorld) {
+	withSamples(t, func(w *kindWorld) {
 		drill := newKindWorld(t, "01DRILL", fsm.NewestLevel)
 		drill.restore(w.State(), true)
 		before, _ := drill.State().ACME()
@@ -122,7 +113,7 @@ func TestFilesDoNotResumeACME(t *testing.T) {
 }
 
 func TestSnapshotRestoreNamesWhatIsQuieted(t *testing.T) {
-	withSamples(t, fsm.NewestLevel, func(w *kindWorld) {
+	withSamples(t, func(w *kindWorld) {
 		file := filepath.Join(w.dir, "production.snapshot")
 		w.paceline(0, "cluster", "snapshot", "save", file)
 
@@ -135,7 +126,7 @@ func TestSnapshotRestoreNamesWhatIsQuieted(t *testing.T) {
 }
 
 func TestDeployIgnoresStatus(t *testing.T) {
-	withSamples(t, fsm.NewestLevel, func(w *kindWorld) {
+	withSamples(t, func(w *kindWorld) {
 		group := kindtest.Samples()[1]
 		first := w.ifMatch(group)
 		changeStatus(w, group)

@@ -69,7 +69,7 @@ func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 		"pricedpool": pricedPool, "reshard": reshard, "execcode": execCode,
 
 		"advance": advance, "rolling": rolling, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
-		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode, "oldcluster": oldCluster,
+		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode, "othercluster": otherCluster,
 		"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned,
 	}
 }
@@ -149,18 +149,11 @@ func clusterOf(ts *testscript.TestScript) *httpapitest.Cluster {
 	return ts.Value(clusterKey{}).(*httpapitest.Cluster)
 }
 
-// oldcluster LEVEL sends the following commands to an empty cluster at a feature level.
-func oldCluster(ts *testscript.TestScript, _ bool, args []string) {
-	level, err := strconv.Atoi(args[0])
-	ts.Check(err)
-	cluster := httpapitest.NewAt("n1", level)
+// othercluster sends the following commands to another, empty cluster.
+func otherCluster(ts *testscript.TestScript, _ bool, _ []string) {
+	cluster := httpapitest.New("n1")
 	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
-	status := func() client.ClusterStatus {
-		st := cluster.Status()
-		st.FeatureLevel = level
-		return st
-	}
-	s, err := httpapi.New(httpapi.Config{Open: httpapitest.Open, Node: "n1", Version: "test", Cluster: cluster, Status: status, Volumes: &httpapitest.Disks{Cluster: cluster}})
+	s, err := httpapi.New(httpapi.Config{Open: httpapitest.Open, Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status, Volumes: &httpapitest.Disks{Cluster: cluster}})
 	ts.Check(err)
 
 	node := httptest.NewServer(s)

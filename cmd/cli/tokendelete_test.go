@@ -17,7 +17,7 @@ func TestDeletingATokenNamesWhatItLeaves(t *testing.T) {
 	}{
 		{"limited", fsm.LevelOperations, []string{"web"}, "crons written with this token remain: web/nightly;"},
 		{"unlimited", fsm.NewestLevel, nil, "crons written with this token remain: web/nightly;"},
-		{"unlimited at level 11", fsm.LevelOperations, nil, "no recorded author may also be its own: web/nightly;"},
+		{"unlimited, written at level 11", fsm.LevelOperations, nil, "no recorded author may also be its own: web/nightly;"},
 	} {
 		t.Run(k.name, func(t *testing.T) {
 			w := newKindWorld(t, "01PRODUCTION", k.level).withBasics()
@@ -37,6 +37,7 @@ func TestDeletingATokenNamesWhatItLeaves(t *testing.T) {
 
 			write(fsm.Token{Name: "ci", Groups: k.groups}, cron("nightly"), run, run, fsm.StopRun{Group: "web", Run: 1})
 			write(fsm.Token{Name: "other", Groups: []string{"web"}}, cron("others"), run)
+			w.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 
 			var out string
 			if found := conforms(func() { out = w.paceline(0, "token", "delete", "ci") }); found != "" {

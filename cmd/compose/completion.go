@@ -35,10 +35,6 @@ func restartPolicyOf(s *service) restartPolicy {
 
 // setCompletion makes exit status 0 final where it is under Docker Compose, and names what still differs.
 func (t *translation) setCompletion(s *service) {
-	if !t.hasApplications() {
-		return
-	}
-
 	g, policy := &s.group, restartPolicyOf(s)
 	at := t.at(s, policy.key...)
 	isScaled := g.EveryNode || g.MinSize != g.MaxSize || len(s.extension.Policies) > 0

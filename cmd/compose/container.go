@@ -185,10 +185,6 @@ func (t *translation) setCheck(s *service) {
 // setCheckStart gives the service's check Docker's timing, whether the file or the image defines it. The start period is a
 // field of the group, because a new template would restart the container.
 func (t *translation) setCheckStart(s *service) {
-	if !t.hasApplications() {
-		return
-	}
-
 	h := cmp.Or(s.HealthCheck, &types.HealthCheckConfig{})
 	s.group.DockerChecks = &fsm.DockerChecks{
 		StartPeriod:   fsm.Duration(t.checkTime(s, "start_period", h.StartPeriod, 0, 0, time.Hour)),

@@ -13,10 +13,6 @@ import (
 
 // noteDefaults names the defaults and the lost protections of the project and its services.
 func (t *translation) noteDefaults() {
-	if !t.hasApplications() {
-		t.note(t.file, "until all nodes are upgraded, exits, checks and undeclared ports behave as in 0.4.0: for example, a container that exits with status 0 is replaced")
-	}
-
 	t.noteRollouts()
 	t.noteOpenPorts()
 	t.explain(t.file, "containers have no sudo, fewer capabilities, other limits and PACELINE_ variables; for details: paceline docs reference/compose")
@@ -83,7 +79,7 @@ func (s *service) seemsClustered() bool {
 // noteDefaultCheck names the check that a service gets without asking. The well-known images of databases have no HEALTHCHECK.
 func (t *translation) noteDefaultCheck(s *service) {
 	isReplaced := s.extension.written.object("template")["healthCheck"] != nil
-	if s.isTask || s.template.HealthCheck != nil || isReplaced || !t.hasApplications() {
+	if s.isTask || s.template.HealthCheck != nil || isReplaced {
 		return
 	}
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cmd/compose"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 const (
@@ -28,12 +27,6 @@ func TestWhichServicesMayComplete(t *testing.T) {
 		{"scaled", web(`x-paceline: {maxSize: 3}`), want{fields: is(mayComplete, "null"), note: replaced}},
 		{"in a set", web(`x-paceline: {set: site}`), want{fields: is(mayComplete, "null"), note: replaced}},
 	})
-}
-
-func TestAnOlderClusterGetsTheOldTranslation(t *testing.T) {
-	older := compose.Facts{Level: fsm.LevelApplications - 1}
-	web(`command: seed`, `    restart: "no"`).translate(t, older).expect(t,
-		want{fields: is(mayComplete, "null", dockerChecks, "null", "group/shop-web maxSize", "0"), note: "behave as in 0.4.0"})
 }
 
 func TestDefaultsAreNamed(t *testing.T) {

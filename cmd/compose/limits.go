@@ -17,10 +17,6 @@ func (t *translation) setLimits(s *service) {
 	if pids == 0 && len(s.Ulimits) == 0 {
 		return
 	}
-	if !t.hasApplications() {
-		t.note(t.at(s), "ulimits and pids_limit have no effect until all nodes are upgraded")
-		return
-	}
 
 	s.template.Container.PidsLimit = pids
 	t.noteBound(t.at(s, "pids_limit"), ulimit.Pids, pids)

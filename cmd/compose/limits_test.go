@@ -2,9 +2,6 @@ package compose_test
 
 import (
 	"testing"
-
-	"github.com/pacelinehq/paceline/cmd/compose"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 func TestLimits(t *testing.T) {
@@ -18,7 +15,4 @@ func TestLimits(t *testing.T) {
 		{"soft above hard", web(`ulimits: {nofile: {soft: 2, hard: 1}}`), want{refusal: "compose.yaml:4: template shop-web: container.ulimits[0].soft must be"}},
 		{"an unknown name", web(`ulimits: {files: 1}`), want{refusal: "must be one of core, cpu"}},
 	})
-
-	old := compose.Facts{Level: fsm.LevelSafeguards}
-	web(`ulimits: {nofile: 4096}`, "    pids_limit: 9").translate(t, old).expect(t, want{fields: is(ulimits, "null", pids, "null"), note: "until all nodes are upgraded"})
 }

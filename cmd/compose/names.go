@@ -90,10 +90,6 @@ func (t *translation) containerNameOf(s *service) string {
 
 // openAllPorts lets the services reach each other on every TCP port, as under Docker Compose.
 func (t *translation) openAllPorts() {
-	if !t.hasApplications() {
-		return
-	}
-
 	for _, s := range t.services {
 		s.group.AllPorts = true
 	}

@@ -5,13 +5,11 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cmd/compose"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
-func TestServicesReachAllPortsIfTheClusterCan(t *testing.T) {
+func TestServicesReachAllPorts(t *testing.T) {
 	project := web(`tty: true`, "  api: {image: api}")
 	project.translate(t, compose.Facts{}).expect(t, want{fields: is("group/shop-api allPorts", "true"), note: "at a port without expose"})
-	project.translate(t, compose.Facts{Level: fsm.LevelSafeguards}).expect(t, want{fields: is("group/shop-api allPorts", "null")})
 	web(`x-paceline: {group: {allPorts: false}}`).translate(t, compose.Facts{}).expect(t, want{fields: is("group/shop-web allPorts", "false")})
 }
 

@@ -69,31 +69,19 @@ func (t *translation) isTask(s *service) bool {
 		return true
 	}
 
-	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
-
-	// A guess must neither stop a server, nor repeat a task whose dependents are gone.
-	if t.facts.Groups[s.group.Name] != nil {
-		first := t.runningTemplate(s).RunFirst
-		staysUp := s.Restart == types.RestartPolicyAlways || s.Restart == types.RestartPolicyUnlessStopped || policy.Condition == "any"
-		return first != nil && first.OwnCommand && !staysUp && !s.hasPort()
+	// A new service is none: it can complete, so its exit decides.
+	if t.facts.Groups[s.group.Name] == nil {
+		return false
 	}
 
-	// Where a service can complete, its exit decides. An older cluster would repeat its work for ever, so it needs a guess.
-	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
-	return !t.hasApplications() && staysDown && t.looksLikeTask(s)
+	// A guess must neither stop a server, nor repeat a task whose dependents are gone.
+	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
+	first := t.runningTemplate(s).RunFirst
+	staysUp := s.Restart == types.RestartPolicyAlways || s.Restart == types.RestartPolicyUnlessStopped || policy.Condition == "any"
+	return first != nil && first.OwnCommand && !staysUp && !s.hasPort()
 }
 
 func (s *service) hasPort() bool { return len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 }
-
-// looksLikeTask reports whether a service has a command, and nothing that only a server needs.
-func (t *translation) looksLikeTask(s *service) bool {
-	isNeeded := slices.ContainsFunc(t.services, func(other *service) bool {
-		_, depends := other.DependsOn[s.Name]
-		return depends
-	})
-	mayServe := isNeeded || s.hasPort() || s.HealthCheck != nil || s.GetScale() != 1
-	return len(s.Command)+len(s.Entrypoint) > 0 && !mayServe
-}
 
 func (t *translation) setDependencies(s *service) {
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {

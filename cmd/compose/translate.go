@@ -21,8 +21,6 @@ type Facts struct {
 	Resources []fsm.Ref
 	// Volumes has the names of each group's volumes, also of a group that was deleted.
 	Volumes map[string][]string
-	// Level is the cluster's feature level; 0 means the newest.
-	Level int
 	// IsRestricted is true if the token is not an admin's.
 	IsRestricted bool
 	// RootlessNode is one of the nodes with Docker that let no container run as root; empty if none is known.
@@ -142,11 +140,6 @@ func translate(p *Project, facts Facts) (*Result, error) {
 	t.findReviews()
 	t.result.Notes = t.notes.sorted()
 	return &t.result, nil
-}
-
-// hasApplications reports whether the cluster accepts the fields of [fsm.LevelApplications].
-func (t *translation) hasApplications() bool {
-	return t.facts.Level == 0 || t.facts.Level >= fsm.LevelApplications
 }
 
 func (t *translation) note(at Place, format string, args ...any) {

@@ -96,7 +96,7 @@ func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
 		}
 	}
 	for p, err := range client.Pages(ctx, c.ListPools, command.Strong) {
-		if err != nil { // an older node has no pools
+		if err != nil {
 			break
 		}
 		if inAnyZone.Allows(&fsm.Node{Labels: p.Labels}) {

@@ -3,6 +3,6 @@ package clustercmd
 import "github.com/pacelinehq/paceline/client"
 
 // CredentialsFate returns what reset-access says that it replaces, and what it leaves to the user.
-func CredentialsFate(level int, secrets []string, certificates []client.Certificate, acme client.ACMEStatus, isPartial bool) (replaced, left []string) {
-	return (&storedCredentials{level, secrets, certificates, acme, isPartial}).describeReset()
+func CredentialsFate(secrets []string, certificates []client.Certificate, acme client.ACMEStatus, isPartial bool) (replaced, left []string) {
+	return (&storedCredentials{secrets, certificates, acme, isPartial}).describeReset()
 }

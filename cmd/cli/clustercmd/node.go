@@ -180,7 +180,7 @@ func nodeReason(n *fsm.Node) string {
 	return strings.Join(parts, "; ")
 }
 
-// poolsOfNodes returns the pool of each node that has one. It is empty if that cannot be read, as from an older node.
+// poolsOfNodes returns the pool of each node that has one. It is empty if that cannot be read.
 func poolsOfNodes(ctx context.Context, c *client.Client) map[string]string {
 	pools := map[string]string{}
 	for p, err := range client.Pages(ctx, c.ListPools) {

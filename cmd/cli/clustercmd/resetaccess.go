@@ -13,7 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 func clusterResetAccess(env *command.Env) *cobra.Command {
@@ -50,7 +49,6 @@ func bulleted(title string, items []string) string {
 
 // storedCredentials are the credentials in the replicated state, beside tokens and the cluster's own keys.
 type storedCredentials struct {
-	level        int
 	secrets      []string
 	certificates []client.Certificate
 	acme         client.ACMEStatus
@@ -63,15 +61,11 @@ func readCredentials(ctx context.Context, c *client.Client) (s storedCredentials
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 
-	cluster, err := c.Cluster(ctx)
+	acme, err := c.ACME(ctx)
 	if err == nil {
-		s.level = cluster.FeatureLevel
-	}
-	acme, acmeErr := c.ACME(ctx)
-	if acmeErr == nil {
 		s.acme = *acme
 	}
-	s.isPartial = err != nil || acmeErr != nil
+	s.isPartial = err != nil
 
 	for secret, err := range client.Pages(ctx, c.ListSecrets, command.Strong) {
 		if err != nil {
@@ -108,15 +102,10 @@ func (s *storedCredentials) describeReset() (replaced, forUser []string) {
 		}
 	}
 
-	isAutomatic := s.level >= fsm.LevelSafeguards
-	if isAutomatic {
-		replaced = append(replaced, "the keys of session cookies, so sticky sessions begin anew")
-	} else {
-		forUser = append(forUser, "the keys of session cookies and of the ACME account: repeat this command when every node is upgraded")
-	}
+	replaced = append(replaced, "the keys of session cookies, so sticky sessions begin anew")
 
 	switch {
-	case isAutomatic && s.acme.Configured && !s.acme.Paused:
+	case s.acme.Configured && !s.acme.Paused:
 		replaced = append(replaced, "the key of the ACME account at the configured CA")
 		add(&replaced, acmeHosts, "the certificates of %s; see: paceline certificate list")
 	case s.acme.Paused:

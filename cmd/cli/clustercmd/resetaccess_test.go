@@ -6,7 +6,6 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/clustercmd"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 func TestResetNamesEveryCredential(t *testing.T) {
@@ -14,16 +13,15 @@ func TestResetNamesEveryCredential(t *testing.T) {
 	const cookies, account, ordered = "session cookies", "the ACME account", "certificates of acme.test"
 
 	for name, c := range map[string]struct {
-		level          int
 		acme           client.ACMEStatus
 		isPartial      bool
 		replaced, left []string
 	}{
-		"current":  {fsm.NewestLevel, client.ACMEStatus{Configured: true, EABKeyID: "kid-1"}, false, []string{cookies, account, ordered}, []string{"account kid-1", "used before"}},
-		"paused":   {fsm.NewestLevel, client.ACMEStatus{Configured: true, Paused: true}, false, []string{cookies}, []string{"orders are paused"}},
-		"level 11": {fsm.LevelOperations, client.ACMEStatus{Configured: true}, true, nil, []string{cookies, account, "certificate renew", "could not be read"}},
+		"current": {client.ACMEStatus{Configured: true, EABKeyID: "kid-1"}, false, []string{cookies, account, ordered}, []string{"account kid-1", "used before"}},
+		"paused":  {client.ACMEStatus{Configured: true, Paused: true}, false, []string{cookies}, []string{"orders are paused"}},
+		"unread":  {client.ACMEStatus{}, true, []string{cookies}, []string{"certificate renew", "could not be read"}},
 	} {
-		replaced, left := clustercmd.CredentialsFate(c.level, []string{"db", "own-tls"}, certificates, c.acme, c.isPartial)
+		replaced, left := clustercmd.CredentialsFate([]string{"db", "own-tls"}, certificates, c.acme, c.isPartial)
 		if len(replaced) != len(c.replaced) {
 			t.Fatalf("%s: replaces %q", name, replaced)
 		}

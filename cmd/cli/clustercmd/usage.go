@@ -15,7 +15,7 @@ import (
 )
 
 // UsageCells has the columns RESERVED and USED of nodes or instances, by name. A table goes without them if the usage
-// cannot be read, as from an older node.
+// cannot be read.
 type UsageCells map[string]struct{ reserved, used string }
 
 // WithUsage adds the columns to a view, before SINCE. They are shown once something is measured.

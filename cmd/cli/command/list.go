@@ -204,7 +204,7 @@ func WithWatch(list *cobra.Command) *cobra.Command {
 	return list
 }
 
-// VolumesOf reads the volumes of a group for a note. An older cluster has none, so it ignores errors.
+// VolumesOf reads the volumes of a group for a note, so it ignores errors.
 func VolumesOf(ctx context.Context, c *client.Client, group string) []client.Volume {
 	l, err := c.ListVolumes(ctx, client.WithFilter("group", group), client.WithoutSizes(), client.Once())
 	if err != nil {

@@ -163,9 +163,6 @@ func (v *verbs) run() *cobra.Command {
 			}
 
 			req.User = flags.user // it decides the run's node, so it cannot wait for the console
-			if err := checkLevel(ctx, c, req, len(flags.variables) > 0); err != nil {
-				return err
-			}
 
 			up.selection.Services, up.selection.IsForRun, up.apply.IsQuiet = args[:1], true, true
 			p, _, err := v.bringUp(ctx, c, up)
@@ -199,26 +196,6 @@ COMMAND replaces the service's command and follows its entry point. It may run f
 	cmd.Flags().BoolVarP(&isDetached, "detach", "d", false, "return immediately, and keep the output for paceline runs logs")
 	cmd.Flags().String("entrypoint", "", "`command` that replaces the entry point")
 	return v.completeServices(cmd)
-}
-
-// checkLevel refuses a run that the cluster is too old for, before anything is built or started for it.
-func checkLevel(ctx context.Context, c *client.Client, req client.RunRequest, hasVariables bool) error {
-	level, feature, hint := fsm.LevelApplications, "the service's entry point", "upgrade every node first, or name the whole command: paceline compose run --entrypoint '' SERVICE COMMAND"
-	switch {
-	case req.User != "" || hasVariables:
-		level, feature, hint = fsm.LevelStateful, "-e or -u", "upgrade every node first"
-	case !req.OwnCommand:
-		return nil
-	}
-
-	status, err := c.Cluster(ctx, command.Strong)
-	if err != nil {
-		return err
-	}
-	if isTooOld := status.FeatureLevel > 0 && status.FeatureLevel < level; !isTooOld { // 0 is an unknown level
-		return nil
-	}
-	return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but a run with %s needs level %d", status.FeatureLevel, feature, level).WithHint("%s", hint)
 }
 
 // runRequest returns the run of a command line, which follows the service's entry point or that of --entrypoint.

@@ -307,9 +307,6 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		r, err = d.c.GetRollout(ctx, g.Name, g.Rollout, command.Strong)
 	case st.Template != g.Template || st.Version != g.Version:
 		return await.ErrMovedOn(st.Group, st.Template, st.Version)
-	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
-		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "is being updated to %s without a rollout, because not all nodes are upgraded", g.Release()).
-			WithHint("to follow its progress: paceline group status %s --watch", g.Name)
 	case r == nil || r.State.Terminal(): // nothing has changed
 		return d.reportUnchanged(ctx, g, meta.Index, detach)
 	case r.State == fsm.RolloutRollingBack:

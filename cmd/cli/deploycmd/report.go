@@ -133,8 +133,7 @@ func (d *deployment) warnOfFetchedImage(ctx context.Context) {
 	}
 }
 
-// plan prints the changes of a deploy with --dry-run. The request has its own route, so that no older node can mistake it for a
-// deploy.
+// plan prints the changes of a deploy with --dry-run.
 func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
 	req := client.DeployPlanRequest{Template: d.template, Group: d.group, Upload: d.upload.Artifact, MountedUploads: d.mounted}
 	plan, err := d.c.PlanDeploy(ctx, d.name, req, opts...)

@@ -61,7 +61,7 @@ func checkBusiest(list *cobra.Command, by string) (err error) {
 
 func showBusiest(out *output.Printer, busy *client.BusyKeys) error {
 	if len(busy.MissingNodes) > 0 {
-		out.Notef("keys may be missing, because these nodes did not respond, or run an older release: %s", strings.Join(busy.MissingNodes, ", "))
+		out.Notef("keys may be missing, because these nodes did not respond: %s", strings.Join(busy.MissingNodes, ", "))
 	}
 	if out.ForPrograms() {
 		return out.Encode(busy)

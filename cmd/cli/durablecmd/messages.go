@@ -93,7 +93,7 @@ func durableDiscard(env *command.Env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 What the sender has changed stays, so a discarded transfer is debited and never credited. A message may have taken effect
-just before it is discarded, but none does after the command has succeeded. That needs feature level 16.
+just before it is discarded, but none does after the command has succeeded.
 
 ` + loopHelp
 	cmd.Flags().StringVar(&id, "id", "", "discard the message with this ID")

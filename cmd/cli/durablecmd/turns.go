@@ -224,7 +224,7 @@ func writeTurns(out *output.Printer, view output.View[client.DurableTurn], list 
 
 func noteMissing(out *output.Printer, nodes []string) {
 	if len(nodes) > 0 {
-		out.Notef("turns may be missing, because these nodes did not respond, or run an older release: %s", strings.Join(nodes, ", "))
+		out.Notef("turns may be missing, because these nodes did not respond: %s", strings.Join(nodes, ", "))
 	}
 }
 

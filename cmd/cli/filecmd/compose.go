@@ -156,10 +156,6 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 	_, err := c.ListBackupSchedules(ctx) // only an admin may list them, so this tests the token's role
 	facts.IsRestricted = client.CodeOf(err) == fsm.Forbidden
 
-	if status, err := c.Cluster(ctx); err == nil { // without it, a node refuses the fields that are too new
-		facts.Level = status.FeatureLevel
-	}
-
 	facts.RootlessNode = rootlessNode(ctx, c)
 
 	all, err := c.Export(ctx, command.Strong)

@@ -33,7 +33,6 @@ func ExportCommand(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			noteUnexportedKinds(ctx, env.Out, c)
 
 			hasDirectory := len(args) > 0 && args[0] != "-"
 			if (env.Out.Format == "json" || env.Out.Format == "jsonl") && !hasDirectory {
@@ -78,21 +77,6 @@ func exportFile(d client.Description) string {
 		return d.Ref().Scope() + "." + d.Kind + ".yaml"
 	}
 	return d.Ref().Scope() + ".yaml"
-}
-
-// noteUnexportedKinds names the kinds that are above the cluster's feature level.
-func noteUnexportedKinds(ctx context.Context, out *output.Printer, c *client.Client) {
-	status, err := c.Cluster(ctx)
-	if err != nil {
-		out.NoteLines("note: could not check whether the cluster exports every kind: %v", err)
-		return
-	}
-
-	for _, k := range fleetfile.Kinds {
-		if status.FeatureLevel != 0 && k.Level > max(status.FeatureLevel, fsm.LevelOperations) {
-			out.NoteLines("note: kind %s is not exported, because the cluster is below feature level %d", k.Name, k.Level)
-		}
-	}
 }
 
 // exportDocument renders a description as YAML that begins with its kind and name, and warns of what it cannot carry.

@@ -138,7 +138,7 @@ func groupDelete(env *command.Env) *cobra.Command {
 	var wait *time.Duration
 	cmd := env.Verb("delete NAME", "Drain a group's instances and delete it with its crons; its volumes and durable keys are kept", "paceline group delete web --wait", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			crons, _ := runcmd.CronNames(ctx, c, args) // only for a note; nodes of older versions have none
+			crons, _ := runcmd.CronNames(ctx, c, args) // only for a note
 
 			var meta client.Meta
 			if _, err := c.DeleteGroup(ctx, args[0], append(w.Options(), client.Capture(&meta))...); err != nil {

@@ -162,7 +162,7 @@ func keyspaceList(env *command.Env) *cobra.Command {
 
 func hasDiskOnly(k client.KeyspaceMemory) bool { return k.DiskOnlyBytes > 0 }
 
-// usageOfKeyspaces returns the sizes of the keyspaces that have keys. It ignores errors, because an older node lacks the list.
+// usageOfKeyspaces returns the sizes of the keyspaces that have keys. It ignores errors, because a list is useful without them.
 func usageOfKeyspaces(ctx context.Context, c *client.Client) map[string]client.KeyspaceMemory {
 	usage := map[string]client.KeyspaceMemory{}
 	for row, err := range client.Pages(ctx, c.ListKeyspaceUsage, client.WithLimit(command.MaxPage), client.Once()) {

@@ -54,7 +54,7 @@ func CurrentFailure(st *client.GroupStatus) *fsm.Instance {
 }
 
 // ReadFailedOutput fetches the output of a failed instance, which may be nil. It returns nil if there
-// is nothing to show: the caller may not read logs, the server is older, or the node is gone.
+// is nothing to show: the caller may not read logs, or the node is gone.
 func ReadFailedOutput(ctx context.Context, out *output.Printer, c *client.Client, i *fsm.Instance) *FailedOutput {
 	if i == nil || !hasFailed(i) || !out.ForPeople() {
 		return nil

@@ -101,7 +101,6 @@ func historyImport(env *command.Env) *cobra.Command {
 				return err
 			}
 
-			// Nodes of earlier releases read only the strict form.
 			done, err := c.ImportHistory(ctx, args[0], t.CSV())
 			if err != nil {
 				return err

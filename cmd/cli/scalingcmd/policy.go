@@ -196,7 +196,7 @@ func policyList(env *command.Env) *cobra.Command {
 		if err != nil || !env.Out.ForPeople() || len(list.Items) == 0 {
 			return list, err
 		}
-		if why, err := c.Why(ctx, group); err == nil { // optional: an older node does not report it
+		if why, err := c.Why(ctx, group); err == nil { // the list is useful without it
 			for _, st := range why.Policies {
 				status[group+"/"+st.Policy] = st
 			}

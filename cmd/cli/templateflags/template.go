@@ -16,7 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
-// SetDefaultDriver fills in a template's default driver, because older nodes require the field.
+// SetDefaultDriver fills in a template's default driver, on which builds and uploads depend.
 func SetDefaultDriver(template spec.Document) { template["driver"] = deploy.DriverOf(template) }
 
 // Fields are the flags that describe a template.

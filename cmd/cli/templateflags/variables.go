@@ -109,7 +109,7 @@ func MergeVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template,
 	case len(base.Expand) > 0:
 		patch["expand"] = nil
 	default:
-		delete(patch, "expand") // older nodes do not know the field
+		delete(patch, "expand")
 	}
 	return nil
 }
