@@ -117,26 +117,6 @@ func TestInstanceOnDownNode(t *testing.T) {
 	  await see('.verdict.watch', /The state of web .* is unknown It was healthy when/)`)
 }
 
-// The node has neither volumes nor crons, nor times of log lines.
-func TestOlderNode(t *testing.T) {
-	drive(t, open(t, "/ui/", "light", 1280), applicationTools+`
-	  const caller = structuredClone(state.caller)
-	  for (const route of Object.keys(caller.routes).filter(id => /volume|cron/.test(id))) delete caller.routes[route]
-	  intercept('/v1/whoami', async () => Response.json(caller))
-	  for (const end of ['/v1/volumes?group=web', '/crons']) intercept(end, async () => Response.json({ detail: 'no such path' }, { status: 404 }))
-	  intercept('&timestamps=true', async () => Response.json({ errors: [{ field: 'timestamps' }] }, { status: 422 }))
-	  store.refresh()
-
-	  await visit('/ui/groups/web/logs')
-	  await see('.log', /– …\w+ n\d sample: instance/)
-	  await until('the tabs are gone', () => !/Volumes|Scheduled/.test(text('.group-parts')))
-
-	  for (const part of ['volumes', 'crons']) {
-	    await visit('/ui/groups/web/' + part)
-	    await see('.group-part', /^The responding node is too old/)
-	  }`)
-}
-
 // A real viewer's token gets no values, no logs and no buttons.
 func TestApplicationForViewer(t *testing.T) {
 	t.Parallel()

@@ -62,14 +62,14 @@ func TestFindingRows(t *testing.T) {
 	    finding('crash_loop', 'group', 'images', 'group images crashes', { since, detail: markup, hint: markup }),
 	    finding('node_down', 'node', 'n3', 'node n3 is down', { since, hint: 'restart it' }),
 	    finding('requests_failing', 'group', 'web', 'requests fail', { cause: { code: 'not_listed' } }),
-	  ], [{ kind: 'group', name: 'web', message: 'an older node says: ' + markup, hint: 'paceline status' }])
+	  ], [{ code: 'new', kind: 'group', name: 'web', summary: 'a newer node says: ' + markup, hint: 'paceline status' }])
 
 	  same(text('h1').split('.')[0], 'Node n3 is down')
 	  same(rows(), [
 	    'This needs access to the machine. Restart it As a result: Group web is short, and 1 more for 10 min Events',
 	    'Group images crashes ' + markup + ' Advice for 10 min Logs',
 	    'Requests fail Advice Failed requests Logs',
-	    'An older node says: ' + markup + ' paceline status Copy',
+	    'A newer node says: ' + markup + ' paceline status Copy',
 	  ])
 	  await seeAsText('.effects')
 

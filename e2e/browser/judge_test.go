@@ -19,10 +19,10 @@ const healthy = `(() => {
 // The first line shows the worst finding of the nodes, and has no rules of its own.
 func TestJudge(t *testing.T) {
 	const (
-		quorum = `{ kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy', summary: 'losing one more voter would block all changes' }`
+		quorum = `{ code: 'quorum_at_risk', kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy', summary: 'losing one more voter would block all changes' }`
 		down   = `{ code: 'node_down', kind: 'node', name: 'n3', message: 'node n3 is down: no contact', summary: 'node n3 is down' }`
-		low    = `{ kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left', summary: 'node n1: the disk is almost full' }`
-		errors = `{ kind: 'group', name: 'web', summary: '50% of requests to group web are failing (5 of 10)', detail: 'they time out' }`
+		low    = `{ code: 'disk_low', kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left', summary: 'node n1: the disk is almost full' }`
+		errors = `{ code: 'requests_failing', kind: 'group', name: 'web', summary: '50% of requests to group web are failing (5 of 10)', detail: 'they time out' }`
 	)
 
 	ctx := open(t, "/ui/", "light", 1280)
@@ -39,7 +39,7 @@ func TestJudge(t *testing.T) {
 		"traffic is unknown":      {`s.problems = [` + down + `]; s.traffic.now = null`, "bad", "Node n3 is down"},
 		"a warning":               {`s.warnings = [` + low + `]`, "watch", "Node n1: the disk is almost full. Requests are succeeding."},
 		"problems come first":     {`s.warnings = [` + low + `]; s.problems = [` + errors + `]`, "bad", "50% of requests to group web are failing (5 of 10)"},
-		"a kind of a newer node":  {`s.problems = [{ kind: 'constructor', name: 'x', message: 'something new' }]`, "bad", "Something new"},
+		"a kind of a newer node":  {`s.problems = [{ code: 'new', kind: 'constructor', name: 'x', summary: 'something new' }]`, "bad", "Something new"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := eval[string](t, ctx, `(async () => {
@@ -61,7 +61,7 @@ func TestFindingsOnPages(t *testing.T) {
 	drive(t, open(t, "/ui/", "light", 1280), `
 	  const status = await (await fetch('/v1/status')).json(), node = status.nodes[0].name
 	  status.problems = [{ code: 'crash_loop', kind: 'group', name: 'web', summary: 'group web is in a crash loop', detail: '<b>3</b> failed', hint: 'check its logs' }]
-	  status.warnings = [{ code: 'disk_low', kind: 'node', name: node, message: 'node ' + node + ': the disk is almost full', hint: 'free space' }]
+	  status.warnings = [{ code: 'disk_low', kind: 'node', name: node, summary: 'node ' + node + ': the disk is almost full', hint: 'free space' }]
 	  intercept('/v1/status', async () => Response.json(status))
 
 	  await until('the overview has both', () => /crash loop.*almost full/s.test(text('.verdict.bad')))
