@@ -56,7 +56,7 @@ func (a *Activity) Serve(proxy ActivitySource) {
 	})
 }
 
-// Of returns the activity of a node's instances, by ID. A proxy that does not respond, or is of an older release, has seen none.
+// Of returns the activity of a node's instances, by ID. A proxy that does not respond has seen none.
 func (a *Activity) Of(ctx context.Context, node string) map[string]agent.Activity {
 	select {
 	case a.turn <- struct{}{}:

@@ -18,7 +18,7 @@ func (b *BusyKeys) Serve(own func(durablekeys.LoadQuery) []durablekeys.KeyLoad) 
 	callBusyKeys.Serve(b.cluster, func(_ context.Context, q durablekeys.LoadQuery) ([]durablekeys.KeyLoad, error) { return own(q), nil })
 }
 
-// Busiest implements [durablekeys.Ranker]. A node of an older release is missing. One that is down is not: others lead its keys.
+// Busiest implements [durablekeys.Ranker]. A node that does not respond is missing. One that is down is not: others lead its keys.
 func (b *BusyKeys) Busiest(ctx context.Context, q durablekeys.LoadQuery) (keys []durablekeys.KeyLoad, missing []string) {
 	responses := callBusyKeys.Gather(ctx, b.cluster, q)
 	for name, row := range b.cluster.State().Nodes.All() {

@@ -53,9 +53,9 @@ var (
 	callReadings = rpc.Call[rpc.None, map[string]*canary.Reading]{Name: "readings"}
 	// callShardRequests returns a proxy's recent requests for each shard of some keyspaces.
 	callShardRequests = rpc.Call[shardRequestsRequest, shardRequestsResponse]{Name: "shard-requests", Timeout: time.Second}
-	// callBusyKeys returns the busiest durable keys that a node leads. Releases up to 0.7.0 refuse it.
+	// callBusyKeys returns the busiest durable keys that a node leads.
 	callBusyKeys = rpc.Call[durablekeys.LoadQuery, []durablekeys.KeyLoad]{Name: "busy-keys", Timeout: 2 * time.Second}
-	// callTurns returns records from a node's history of turns, and callSavedTurn a failed turn's JSON. Releases up to 0.7.0 refuse both.
+	// callTurns returns records from a node's history of turns, and callSavedTurn a failed turn's JSON.
 	callTurns     = rpc.Call[durablekeys.TurnQuery, durablekeys.TurnRecords]{Name: "turn-history", Timeout: 2 * time.Second}
 	callSavedTurn = rpc.Call[durablekeys.TurnQuery, durablekeys.SavedTurn]{Name: "saved-turn", Timeout: 5 * time.Second}
 	// callTraffic returns the steps of a node's traffic history that follow the given step.

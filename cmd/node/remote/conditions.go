@@ -24,7 +24,7 @@ func (c *Conditions) Serve(report func(leaderIndex uint64) conditions.Report) {
 	})
 }
 
-// Collect implements [conditions.Nodes]. Nodes of older releases refuse the call, and are left out.
+// Collect implements [conditions.Nodes]. Nodes that do not respond are left out.
 func (c *Conditions) Collect(ctx context.Context, index uint64) map[string]conditions.Report {
 	return callConditions.Gather(ctx, c.cluster, index)
 }

@@ -41,7 +41,7 @@ func (l *ShardLoads) Serve(proxy ShardCounter) {
 	})
 }
 
-// ShardLoads implements [shardload.Source]. A node is silent if it does not respond, is of an older release, or has
+// ShardLoads implements [shardload.Source]. A node is silent if it does not respond, or has
 // another layout of the keyspace. A node that is down is not: its clients have gone to the others.
 func (l *ShardLoads) ShardLoads(ctx context.Context, s *fsm.State, over time.Duration, keyspaces []string) map[string]shardload.Load {
 	counted := slices.DeleteFunc(slices.Clone(keyspaces), func(name string) bool {

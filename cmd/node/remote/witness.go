@@ -24,7 +24,7 @@ type witnessResponse struct {
 	Asked bool `json:"asked"`
 	// Problem is what is wrong with the instance; empty for nothing.
 	Problem string `json:"problem,omitempty"`
-	// TimedOut says that the problem is a timeout. Release 0.5.0 does not report it.
+	// TimedOut says that the problem is a timeout.
 	TimedOut bool `json:"timedOut,omitempty"`
 }
 
