@@ -121,8 +121,8 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 		if n == nil {
 			return storeLoad{}
 		}
-		inMemory, onDisk := n.StoredBytes()
-		return storeLoad{bytes: uint64(inMemory), diskBytes: uint64(onDisk), isCopying: n.IsCopyingShards()}
+		inMemory, onDisk, isCopying := n.StoreLoad()
+		return storeLoad{bytes: uint64(inMemory), diskBytes: uint64(onDisk), isCopying: isCopying}
 	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {

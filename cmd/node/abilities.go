@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/routing/internalport"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/scaling/driver/webhook"
@@ -12,9 +13,9 @@ import (
 var (
 	_ driver.ExitConfirmer = (*docker.Driver)(nil)
 	_ driver.PortLister    = (*docker.Driver)(nil)
-	_ volumes.Pauser        = (*docker.Driver)(nil)
+	_ volumes.Pauser       = (*docker.Driver)(nil)
 	_ conditions.Pinger    = (*docker.Driver)(nil)
-	_ bridgeFinder         = (*docker.Driver)(nil)
+	_ internalport.Engine  = (*docker.Driver)(nil)
 	_ rootDirReporter      = (*docker.Driver)(nil)
 
 	_ conditions.Pinger = (*webhook.Driver)(nil)

@@ -10,7 +10,23 @@ import (
 
 // listenAdded opens the addresses of the added servers.
 func (n *Node) listenAdded() error {
-	n.added = map[*config.AddedServer]net.Listener{}
+	listeners := map[*config.AddedServer]net.Listener{}
+	start := func(ctx context.Context) {
+		for a, l := range listeners {
+			n.loops.running.Go(func() {
+				if err := a.Serve(ctx, l, n.cluster, n.reg, n.log); err != nil {
+					n.failed.report(fmt.Errorf("the %s stopped: %w", a.Use, err))
+				}
+			})
+		}
+	}
+	release := func(context.Context) {
+		for _, l := range listeners {
+			_ = l.Close()
+		}
+	}
+	n.components.add(component{name: "added servers", on: hooks{serve: start, closeListeners: release}})
+
 	for _, a := range n.cfg.Added {
 		if a.Addr == config.Off {
 			continue
@@ -19,19 +35,8 @@ func (n *Node) listenAdded() error {
 		if err != nil {
 			return config.ListenError(a.Use+" address", a.Flag, a.Addr, err)
 		}
-		n.added[a] = l
+		listeners[a] = l
 		a.Addr = l.Addr().String()
 	}
 	return nil
-}
-
-// startAdded runs the added servers until ctx ends.
-func (n *Node) startAdded(ctx context.Context) {
-	for a, l := range n.added {
-		n.wg.Go(func() {
-			if err := a.Serve(ctx, l, n.cluster, n.reg, n.log); err != nil {
-				n.fail(fmt.Errorf("the %s stopped: %w", a.Use, err))
-			}
-		})
-	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -95,10 +96,31 @@ func AwaitAddress(ctx context.Context, cfg config.Config) {
 	}
 }
 
-// keepAddress records the node's address once the cluster has reached it there. If the node may have started without its
+// addressKeeper follows the address of a node that detects it.
+type addressKeeper struct {
+	cfg          *config.Config
+	started      routes
+	isRegistered func() bool
+	failed       failure
+	log          *slog.Logger
+}
+
+// newAddressKeeper reads the routes before the cluster chooses its address by them.
+func (n *Node) newAddressKeeper() error {
+	if !detectsAddress(&n.cfg) {
+		return nil
+	}
+
+	isRegistered := func() bool { return n.registration.registered.Load() } // the registration is made later
+	k := &addressKeeper{cfg: &n.cfg, started: readRoutes(&n.cfg), isRegistered: isRegistered, failed: n.failed, log: n.log}
+	n.components.add(component{name: "address", on: hooks{serve: n.loops.start(k.run)}})
+	return nil
+}
+
+// run records the node's address once the cluster has reached it there. If the node may have started without its
 // interface, it restarts when that is up.
-func (n *Node) keepAddress(ctx context.Context) {
-	started, previous := n.routes, previousAddress(&n.cfg)
+func (k *addressKeeper) run(ctx context.Context) {
+	started, previous := k.started, previousAddress(k.cfg)
 	isRecorded := previous == started.toPeers
 	isAwaited := started.lackInterfaceOf(previous)
 	// Without a record, as after an upgrade, an address of the default route may be the wrong one, too.
@@ -108,18 +130,18 @@ func (n *Node) keepAddress(ctx context.Context) {
 	for pause := addressBackoff.First; (isAwaited || isDoubted || !isRecorded) && async.Sleep(ctx, pause); pause = addressBackoff.Next(pause) {
 		isSettled := time.Now().After(settles)
 		isDoubted = isDoubted && !isSettled
-		if !isRecorded && n.registered.Load() && (!isAwaited || isSettled) {
-			isRecorded = durable.WriteFile(filepath.Join(n.cfg.DataDir, fileAddress), []byte(started.toPeers+"\n")) == nil
+		if !isRecorded && k.isRegistered() && (!isAwaited || isSettled) {
+			isRecorded = durable.WriteFile(filepath.Join(k.cfg.DataDir, fileAddress), []byte(started.toPeers+"\n")) == nil
 		}
 		if !isAwaited && !isDoubted {
 			continue
 		}
 
-		now := readRoutes(&n.cfg)
+		now := readRoutes(k.cfg)
 		isBetter := now.toPeers == previous || now.toPeers != now.byDefault
 		if isBetter && now.toPeers != "" && now.toPeers != started.toPeers {
-			n.log.Warn("the network interface has come up; restarting with its address", "address", now.toPeers, "was", started.toPeers)
-			n.fail(fmt.Errorf("%w: its address has changed to %s", ErrRestart, now.toPeers))
+			k.log.Warn("the network interface has come up; restarting with its address", "address", now.toPeers, "was", started.toPeers)
+			k.failed.report(fmt.Errorf("%w: its address has changed to %s", ErrRestart, now.toPeers))
 			return
 		}
 	}

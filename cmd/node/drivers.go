@@ -3,24 +3,20 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"runtime"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
-// endTimeout is between TERM and KILL when a node ends its instances.
-const endTimeout = 2 * time.Second
-
-// endVolumeTimeout is the most that an instance with volumes gets instead.
-const endVolumeTimeout = 15 * time.Second
+// drivers are those that run the node's instances.
+type drivers []driver.Driver
 
 // newDrivers takes the drivers of the environment and makes the built-in one,
 // unless another has its name, and those of the configuration.
@@ -33,7 +29,7 @@ func (n *Node) newDrivers() error {
 		}
 		n.drivers = append(n.drivers, d)
 	}
-	if err := errors.Join(n.addDockerDriver(), n.addWebhookDriver()); err != nil {
+	if err := errors.Join(n.addDockerDriver(), n.drivers.addWebhook(n.cfg.Webhook, n.cluster.State)); err != nil {
 		return err
 	}
 	for _, d := range n.drivers {
@@ -48,6 +44,8 @@ func (n *Node) newDrivers() error {
 	if !slices.ContainsFunc(n.env.Drivers, hasOwnRules) { // the flags describe only the built-in drivers of these names
 		n.row.Allows = n.cfg.Allows()
 	}
+
+	n.components.add(n.drivers.component())
 	return nil
 }
 
@@ -60,11 +58,15 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+	api := ""
+	if !n.env.NoAPI {
+		api = "http://" + n.cfg.LocalAPI()
+	}
 	cfg := process.Config{
 		Dir: filepath.Join(n.cfg.DataDir, instancesDir), Private: []string{n.cfg.DataDir}, AlsoPrivate: n.cfg.BackupDir,
 		Hidden: n.cfg.HiddenPaths(), ReadOnly: n.cfg.ReadOnlyPaths(),
 		Allow: n.cfg.Allow, AllowEnv: n.cfg.Allows().Environment, UID: uid, GID: gid, Tasks: n.cfg.InstanceTasks, Host: n.cfg.InstanceHost(),
-		Unpacked: n.unpackedDir(), Volumes: n.volumesDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
+		Unpacked: filepath.Join(n.cfg.DataDir, unpackedDir), Volumes: n.env.volumesDir(n.cfg.DataDir), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: api, Logger: n.log,
 	}
 
 	if n.cfg.UsesPortableDriver(runtime.GOOS) {
@@ -74,68 +76,49 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 	return process.New(cfg)
 }
 
-func (n *Node) closeDrivers() error {
-	var problems []error
-	for _, d := range n.drivers {
-		problems = append(problems, d.Close())
-	}
-	return errors.Join(problems...)
+// userReporter is a driver that knows which of its instances have another user than new ones get.
+type userReporter interface {
+	OtherUsers() (current map[string]int, next int)
 }
 
-// endInstances ends whatever runs on this node. If all of it has ended, the cluster is
-// told, if there still is one.
-func (n *Node) endInstances(ctx context.Context) error {
-	var (
-		wg       sync.WaitGroup
-		mu       sync.Mutex
-		problems []error
-	)
-	failed := func(err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		problems = append(problems, err)
-	}
-	for _, d := range n.drivers {
-		if d.Name() == fsm.DriverWebhook { // its list is the whole cluster's
-			continue
+// component checks the drivers' engines, and reports the instances that have another user.
+func (ds drivers) component() component {
+	users := map[string]diagnosis.UserChange{} // it does not change: only instances that were adopted at the start can have another user
+	c := component{name: "drivers", report: func(r *diagnosis.Report) { r.Users = users }}
+
+	for _, d := range ds {
+		if pinger, ok := d.(conditions.Pinger); ok {
+			c.checks = append(c.checks, conditions.Driver(pinger))
 		}
-		list, err := d.List(ctx)
-		if err != nil {
-			failed(fmt.Errorf("driver %s cannot list its instances, which may still be running: %w", d.Name(), err))
-		}
-		for _, st := range list {
-			if st.Phase == driver.Running {
-				wg.Go(func() {
-					if _, err := d.Stop(ctx, st.ID, n.endSpec(st)); err != nil {
-						failed(fmt.Errorf("instance %s may still be running: %w", st.ID, err))
-					}
-				})
+		if reporter, ok := d.(userReporter); ok {
+			current, next := reporter.OtherUsers()
+			for id, uid := range current {
+				users[id] = diagnosis.UserChange{Current: uid, Next: next}
 			}
 		}
 	}
-	wg.Wait()
-	if len(problems) == 0 {
-		n.reportEnded(ctx)
-	}
-	return errors.Join(problems...)
+	return c
 }
 
-// endSpec is how an instance is stopped when its node ends all of them. One with volumes gets its template's signal, so that it saves its data.
-func (n *Node) endSpec(st driver.Status) driver.StopSpec {
-	spec := driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: endTimeout}
+// rootDirReporter is a driver whose engine has a disk of its own.
+type rootDirReporter interface {
+	RootDir(ctx context.Context) string
+}
 
-	s := n.cluster.State()
-	row, err := s.InstanceOrRun(st.ID)
-	if err != nil {
-		return spec
+// dockerDir returns where Docker keeps its images, or "".
+func (ds drivers) dockerDir(ctx context.Context) string {
+	for _, d := range ds {
+		if reporter, ok := d.(rootDirReporter); ok {
+			return reporter.RootDir(ctx)
+		}
 	}
-	t, err := s.TemplateAt(row.Template, row.Version)
-	if err != nil || len(t.Volumes) == 0 {
-		return spec
-	}
+	return ""
+}
 
-	rule := t.StopOrDefault()
-	spec.Signal, spec.SignalAll, spec.SignalIsDefault = rule.Signal, rule.SignalAll, t.Stop == nil || t.Stop.Signal == ""
-	spec.Timeout = min(rule.Timeout.Std(), endVolumeTimeout)
-	return spec
+func (ds drivers) close() error {
+	var problems []error
+	for _, d := range ds {
+		problems = append(problems, d.Close())
+	}
+	return errors.Join(problems...)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/durablekeys/keyservice"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -22,10 +23,6 @@ import (
 //	new:                      New ── Start: catches up, then serves ── CompleteTakeover
 
 const (
-	// acceptedTime is how long the API's last connections have to send their requests.
-	acceptedTime = 100 * time.Millisecond
-	// bridgesTimeout bounds the questions to Docker in a takeover.
-	bridgesTimeout = 5 * time.Second
 	// takeoverGrace is the least grace that a node asks for when it yields.
 	takeoverGrace = time.Minute
 	takeoverPoll  = 5 * time.Millisecond
@@ -64,19 +61,25 @@ func (c dataPlaneCluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Res
 	return c.portGuard.Propose(ctx, cmd)
 }
 
-// heldLevel is the feature level that the node holds when it starts, or 0.
-func (n *Node) heldLevel() int {
-	t := n.env.Takeover
+// heldLevel is the feature level that a node with a --hold-feature-level holds when it starts, or 0. t may be nil.
+func (t *Takeover) heldLevel(hold int) int {
 	if t == nil || t.Level >= fsm.NewestLevel {
-		return n.cfg.HoldFeatureLevel
+		return hold
 	}
-	return min(t.Level, cmp.Or(n.cfg.HoldFeatureLevel, t.Level))
+	return min(t.Level, cmp.Or(hold, t.Level))
+}
+
+// handover is what a node keeps between the steps of an upgrade in place.
+type handover struct {
+	relay        atomic.Pointer[Relay] // set once the node has yielded
+	releaseRuns  func()                // for CompleteTakeover
+	lacksBridges atomic.Bool           // in a takeover
 }
 
 // catchUp waits until the node has a state that is no older than its predecessor's, and opens its bridges.
 func (n *Node) catchUp(ctx context.Context) error {
 	began, patience := time.Now(), n.env.Takeover.Patience
-	for !n.registered.Load() || !n.cluster.Confirmed() {
+	for !n.registration.registered.Load() || !n.cluster.Confirmed() {
 		if patience > 0 && time.Since(began) > patience {
 			break
 		}
@@ -90,79 +93,28 @@ func (n *Node) catchUp(ctx context.Context) error {
 		}
 	}
 
-	if n.registered.Load() { // which has ended the grace
-		n.announceUpgrade(ctx)
+	if n.registration.registered.Load() { // which has ended the grace
+		n.membership.announceUpgrade(ctx)
 	}
-	n.releaseRuns = n.agent.HoldRuns() // this process may still be killed
+	n.handover.releaseRuns = n.agent.HoldRuns() // this process may still be killed
 
-	n.lacksBridges.Store(!n.openBridges(ctx))
-	return nil
-}
-
-// openBridges reports whether the bridges of all linked containers are open.
-func (n *Node) openBridges(ctx context.Context) bool {
-	if n.internal == nil || n.internal.engine == nil {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
-	defer cancel()
-	return len(n.internal.openMissing(ctx, nil)) == 0 && ctx.Err() == nil
-}
-
-// checkBridges asks Docker what a successor will have to ask, for the bridges that are open now.
-func (n *Node) checkBridges() error {
-	if n.internal == nil || n.internal.engine == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), bridgesTimeout)
-	defer cancel()
-
-	for networks, t := range linkedContainers(n.cluster.State(), n.cfg.Name) {
-		if !n.internal.serves(networks) {
-			continue
-		}
-		if _, err := n.internal.engine.Bridge(ctx, t.SecurityGroups); err != nil {
-			return err
-		}
-	}
+	n.handover.lacksBridges.Store(n.internal != nil && !n.internal.OpenBridges(ctx))
 	return nil
 }
 
 // releaseSockets closes the predecessor's sockets that this node does not use. While it
 // lacks a bridge they stay open for a time, so that containers wait and are not refused.
 func (n *Node) releaseSockets(ctx context.Context) {
-	if !n.lacksBridges.Load() {
+	if !n.handover.lacksBridges.Load() {
 		n.env.Sockets.Release()
 		return
 	}
 
 	go func() {
-		began := time.Now()
-		mustWait := func() bool {
-			return time.Since(began) < takeoverGrace || lacksBridgeOfOwner(n.cluster.State(), n.cfg.Name, n.internal.serves)
-		}
-		for !n.openBridges(ctx) && mustWait() && async.Sleep(ctx, bridgesEvery) {
-		}
+		n.internal.AwaitBridges(ctx, takeoverGrace)
 		n.env.Sockets.Release()
-		n.lacksBridges.Store(false)
+		n.handover.lacksBridges.Store(false)
 	}()
-}
-
-// lacksBridgeOfOwner reports whether a container with durable keys is on networks that the node does not serve. If the
-// inherited port closed there, another program could take it, and collect a token that nothing revokes.
-func lacksBridgeOfOwner(s *fsm.State, node string, serves func(networks string) bool) bool {
-	for _, i := range s.Instances.All() {
-		g, exists := s.Groups.Get(i.Group)
-		if i.Node != node || i.State.Terminal() || !exists || !g.Service.IsDurable() {
-			continue
-		}
-
-		r := i.Release()
-		if t, err := s.TemplateAt(r.Template, r.Version); err == nil && t.Driver == fsm.DriverDocker && !serves(networksOf(t)) {
-			return true
-		}
-	}
-	return false
 }
 
 // AwaitStore returns the error of a store that cannot open. It gives up without one when ctx ends: a large store takes time.
@@ -177,25 +129,14 @@ func (n *Node) AwaitStore(ctx context.Context) error {
 
 // CompleteTakeover lets the feature level rise and runs begin, and closes the predecessor's sockets that this node does not use.
 func (n *Node) CompleteTakeover(ctx context.Context) {
-	if n.heldLevel() != n.cfg.HoldFeatureLevel {
+	if n.env.Takeover.heldLevel(n.cfg.HoldFeatureLevel) != n.cfg.HoldFeatureLevel {
 		n.cluster.AllowFeatureLevel(cmp.Or(n.cfg.HoldFeatureLevel, fsm.NewestLevel))
 	}
 	n.releaseSockets(ctx)
-	n.releaseRuns()
+	n.handover.releaseRuns()
 
-	if n.registered.Load() {
-		n.register(fsm.WithActor(ctx, "node "+n.cfg.Name)) // ends the grace, which otherwise runs out
-	}
-}
-
-// announceUpgrade asks the leader to wait for this node if it falls silent.
-func (n *Node) announceUpgrade(ctx context.Context) {
-	if n.cluster.State().Level() < fsm.LevelSafeguards {
-		return
-	}
-	err := n.announce(ctx, fsm.NodeStopping{Grace: fsm.Duration(max(n.restartGrace(), takeoverGrace)), Serving: true})
-	if err != nil {
-		n.log.Warn("cannot announce the upgrade; if it is slow, this node's instances are replaced", "err", err)
+	if n.registration.registered.Load() {
+		n.registration.register(fsm.WithActor(ctx, "node "+n.cfg.Name)) // ends the grace, which otherwise runs out
 	}
 }
 
@@ -212,13 +153,13 @@ type Obstacle struct {
 
 // Obstacle returns the first one. force leaves out the quorum, runs and Docker, and discardMemory in-memory keyspaces.
 func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
-	status, s := n.status(), n.cluster.State()
+	status, s := n.statusView().status(), n.cluster.State()
 	switch {
 	case len(n.failed) > 0:
 		return Obstacle{Refusal: fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is about to stop or restart").WithHint("see its log, and try again")}
-	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
+	case status.Leader == "" || !n.registration.registered.Load() || !n.cluster.Confirmed():
 		return Obstacle{Awaited: "the cluster to have a leader"}
-	case n.lacksBridges.Load():
+	case n.handover.lacksBridges.Load():
 		return Obstacle{Awaited: "the ports for containers' links and durable keys to open after the last upgrade"}
 	}
 
@@ -242,7 +183,10 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 			return Obstacle{Awaited: fmt.Sprintf("run %d of group %s to end", r.ID, r.Group)}
 		}
 	}
-	if err := n.checkBridges(); err != nil {
+	if n.internal == nil {
+		return Obstacle{}
+	}
+	if err := n.internal.CheckBridges(); err != nil {
 		return Obstacle{Refusal: fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "could not reopen the ports for its containers' links and durable keys: %v", err).
 			WithHint("check that Docker responds")}
 	}
@@ -289,26 +233,16 @@ func quorumNeeds(status client.ClusterStatus, node string) bool {
 
 // Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait. Requests for durable keys go to keys.
-func (n *Node) Yield(relay Relay, keys KeysRelay) error {
+func (n *Node) Yield(relay Relay, keys keyservice.Relay) error {
 	ctx := context.Background()
-	n.noteShutdown()
-	n.announceUpgrade(ctx)
-	n.handOver(ctx)
-
-	n.remote.consoles.Close()
-	_ = n.listen.Close()
-	async.Sleep(ctx, acceptedTime)
-	n.stopAPI(ctx)
-	n.stopRedis()
+	n.components.run(ctx, noteShutdown, announceUpgrade, handOverLeadership, handOverShards, closeConsoles, yieldAPI, finishAPI, closeRedis)
 	if n.keys != nil {
-		n.turnClient.Redirect(keys)
-		n.keys.passOn(keys)
+		n.keys.PassOn(keys)
 	}
-	n.stop()
-	n.wg.Wait()
+	n.components.run(ctx, cancelLoops, awaitLoops)
 
-	n.relay.Store(&relay)
-	return errors.Join(within(ctx, clusterTimeout, n.cluster.Stop), n.closeDrivers())
+	n.handover.relay.Store(&relay)
+	return errors.Join(within(ctx, clusterTimeout, n.cluster.Stop), n.drivers.close())
 }
 
 // Successor returns a node for this process that takes the place of one that has yielded.
@@ -319,10 +253,7 @@ func (n *Node) Successor(t Takeover) (*Node, error) {
 }
 
 // Retire leaves the sockets of a node that has yielded to its successor, and returns when its last connection or ctx has ended.
-func (n *Node) Retire(ctx context.Context) {
-	_ = n.stopDNS(context.WithoutCancel(ctx)) // the successor has the socket, and with it the queries that wait
-	n.proxy.Retire(ctx)
-}
+func (n *Node) Retire(ctx context.Context) { n.components.run(ctx, retireDNS, retireProxy) }
 
 // EndTraffic ends a node that has yielded. Requests under way get the time that they have in a stop.
 func (n *Node) EndTraffic() {
@@ -331,6 +262,3 @@ func (n *Node) EndTraffic() {
 
 // Proxy is the node's data plane; nil without the API.
 func (n *Node) Proxy() *proxy.Proxy { return n.proxy }
-
-// LocalToken is the token that the node has written into its data directory.
-func (n *Node) LocalToken() string { return n.localToken }

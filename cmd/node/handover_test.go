@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/durablekeys/keyservice"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
@@ -144,7 +145,7 @@ func TestOwnersOfDurableKeysOutliveOnlyATakeoverThatKeepsTheirPort(t *testing.T)
 	propose(t, []*node.Node{n}, template("lots", fsm.HealthCheck{Type: fsm.CheckNone}), lots)
 	var owners []*fsm.Instance
 	eventually(t, "the owner runs", func() bool {
-		owners = node.KeyOwners(n.Cluster().State(), cfg.Name)
+		owners = keyservice.Owners(n.Cluster().State(), cfg.Name)
 		return len(owners) == 1
 	})
 
@@ -160,30 +161,6 @@ func TestOwnersOfDurableKeysOutliveOnlyATakeoverThatKeepsTheirPort(t *testing.T)
 		}
 		if cmd, err := n.Registration(t.Context(), fsmtest.New().State()); err != nil || cmd.InPlace == movesPort {
 			t.Errorf("the port has moved: %t; with an empty state, InPlace is %t: %v", movesPort, cmd.InPlace, err)
-		}
-	}
-}
-
-func TestInheritedSocketsStayOpenForContainersWithDurableKeys(t *testing.T) {
-	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
-	for _, name := range []string{"n1", "n2"} {
-		c.Node(fsm.Node{Name: name, Drivers: []string{"process", fsm.DriverDocker}})
-	}
-	c.Group("lots", durableService())
-	c.Run("lots", "lots-1", "n1", fsmtest.Address, fsm.Healthy)
-
-	inContainers := durableService()
-	inContainers.Hosts = []string{"rooms.test"}
-	c.AddContainers(fsm.Group{Name: "rooms", Service: inContainers})
-	c.Run("rooms", "rooms-1", "n2", fsmtest.Address, fsm.Healthy)
-
-	for _, row := range []struct {
-		node           string
-		isServed, want bool
-	}{{"n1", false, false}, {"n2", false, true}, {"n2", true, false}} {
-		if got := node.LacksBridgeOfOwner(c.State(), row.node, func(string) bool { return row.isServed }); got != row.want {
-			t.Errorf("%+v: got %t", row, got)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -71,20 +70,4 @@ func newestProcess(s *fsm.State, name string) (newest uint64) {
 		newest = max(newest, row.Boot)
 	}
 	return newest
-}
-
-// outdated returns the error that ends this process, whose writes count as
-// those of an earlier one. A process that the cluster has known gives way to a
-// newer one. Any other has the wrong number, because the node's clock was ahead
-// once and its data directory has lost the number: it starts again with the next.
-// Where the newer one still lives, the next finds it when it joins, and ends.
-func (n *Node) outdated(newest uint64) error {
-	if n.known || n.env.Storage != nil {
-		return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is registered by a newer process").
-			WithHint("node names must be unique; give the new machine a different --name and another --data-dir, and leave the original's as it is")
-	}
-	if err := writeIncarnation(n.cfg.DataDir, newest); err != nil {
-		return err
-	}
-	return fmt.Errorf("%w: the cluster has a higher incarnation number for this node", ErrRestart)
 }

@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
+	"github.com/pacelinehq/paceline/scaling/teardown"
 )
 
 // The directories of the drivers, in the data directory.
@@ -42,7 +42,7 @@ func StopLeftovers(ctx context.Context, dataDir string, isDiscarded bool) error 
 	}
 	defer processes.Close() //nolint:errcheck // until then, its lock also keeps nodes from the containers
 
-	problem := stopAdopted(ctx, processes, isDiscarded)
+	problem := teardown.StopAdopted(ctx, processes, isDiscarded)
 	dir = filepath.Join(dataDir, containersDir)
 	if !isDirectory(dir) {
 		return problem
@@ -52,7 +52,7 @@ func StopLeftovers(ctx context.Context, dataDir string, isDiscarded bool) error 
 	if err != nil {
 		return errors.Join(problem, err)
 	}
-	return errors.Join(problem, stopAdopted(ctx, containers, isDiscarded), containers.Close())
+	return errors.Join(problem, teardown.StopAdopted(ctx, containers, isDiscarded), containers.Close())
 }
 
 // isDirectory reports whether a path is a directory, and no link to one.
@@ -67,32 +67,4 @@ func adoptProcesses(dir string) (driver.Driver, error) {
 		return process.NewPortable(cfg)
 	}
 	return process.New(cfg)
-}
-
-// stopAdopted stops all instances of a driver at once. If their data is kept, they get the time to save it.
-func stopAdopted(ctx context.Context, d driver.Driver, isDiscarded bool) error {
-	list, err := d.List(ctx)
-	if err != nil {
-		return err
-	}
-
-	timeout := endVolumeTimeout
-	if isDiscarded {
-		timeout = endTimeout
-	}
-
-	problems := make([]error, len(list))
-	var wg sync.WaitGroup
-	for k, st := range list {
-		wg.Go(func() {
-			if st.Phase == driver.Running {
-				_, problems[k] = d.Stop(ctx, st.ID, driver.StopSpec{Term: st.Term, Signal: "TERM", SignalIsDefault: true, Timeout: timeout})
-			}
-			if isDiscarded && problems[k] == nil {
-				problems[k] = d.Remove(ctx, st.ID)
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(problems...)
 }

@@ -9,36 +9,49 @@ import (
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
-// keepsLosses reports whether the node has a directory for entries that the leader lacks.
-func (n *Node) keepsLosses() bool { return n.env.Storage == nil || n.env.LostLogDir != "" }
-
-func (n *Node) openLostLogs() (err error) {
-	if !n.keepsLosses() {
-		n.lostLogs = &lostlog.Dir{}
+// openLostLogs reads what the node has saved of entries that the leader lacked.
+func (n *Node) openLostLogs() error {
+	n.lostLogs = &lostlog.Dir{}
+	if !n.env.keepsLosses() {
 		return nil
 	}
-	n.lostLogs, err = lostlog.Open(cmp.Or(n.env.LostLogDir, filepath.Join(n.cfg.DataDir, "log.set-aside")))
-	return err
+
+	dir, err := lostlog.Open(cmp.Or(n.env.LostLogDir, filepath.Join(n.cfg.DataDir, "log.set-aside")))
+	if err != nil {
+		return err
+	}
+	n.lostLogs = dir
+	n.components.add(component{name: "lost logs", report: func(r *diagnosis.Report) { r.Losses = unacknowledged(dir) }})
+	return nil
 }
 
 func (n *Node) saveLoss(loss cluster.Loss) error {
-	if !n.keepsLosses() {
+	if !n.env.keepsLosses() {
 		return nil
 	}
-	return n.lostLogs.Save(loss, n.wallClock())
+	return n.lostLogs.Save(loss, n.env.wallClock())
 }
 
 // LostLogs lists what this node has given up, oldest first; for tests and the simulation.
 func (n *Node) LostLogs() []lostlog.Report { return n.lostLogs.List() }
 
-func (n *Node) reportLosses() (list []diagnosis.Loss) {
-	for _, r := range n.lostLogs.List() {
+func unacknowledged(dir *lostlog.Dir) (list []diagnosis.Loss) {
+	for _, r := range dir.List() {
 		if !r.IsAcknowledged {
 			list = append(list, diagnosis.Loss{
-				At: r.At, Dir: n.lostLogs.PathOf(r), IsCommitted: r.IsCommitted, IsPartial: r.IsPartial,
+				At: r.At, Dir: dir.PathOf(r), IsCommitted: r.IsCommitted, IsPartial: r.IsPartial,
 				Revocations: diagnosis.FirstNames(r.Revocations), Changes: diagnosis.FirstNames(r.Changes),
 			})
 		}
 	}
 	return list
+}
+
+// firstLostIndexes implements [store.Config.LostLogs].
+func firstLostIndexes(dir *lostlog.Dir) map[string]uint64 {
+	from := map[string]uint64{}
+	for _, r := range dir.List() {
+		from[r.ID] = r.From
+	}
+	return from
 }

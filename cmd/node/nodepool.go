@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -30,17 +32,20 @@ func (n *Node) newNodePools() error {
 
 	n.cluster.WhileLeader("node pools", loop.Run)
 	if loop.Provider == nil {
-		n.cluster.WhileLeader("leave leadership to a provider", n.handOverFromPoolNode)
+		n.cluster.WhileLeader("leave leadership to a provider", func(ctx context.Context, _ uint64) error {
+			return handOverFromPoolNode(ctx, n.cluster, n.cfg.Name)
+		})
 	}
-	return n.reg.Register(loop.Metrics)
+	n.components.add(component{name: "node pools", metrics: []prometheus.Collector{loop.Metrics}})
+	return nil
 }
 
 // handOverFromPoolNode passes the leadership from a pool's node, which has no provider, to a voter that was installed by hand.
-func (n *Node) handOverFromPoolNode(ctx context.Context, _ uint64) error {
-	for n.cluster.State().PoolMachines.Has(n.cfg.Name) && async.Sleep(ctx, handOverEvery) {
-		for _, m := range n.cluster.Status().Members {
-			if m.Role == cluster.RoleVoter && m.Problem == "" && !n.cluster.State().PoolMachines.Has(m.Name) {
-				return n.cluster.TransferLeadership(ctx, m.Name)
+func handOverFromPoolNode(ctx context.Context, c *cluster.Cluster, node string) error {
+	for c.State().PoolMachines.Has(node) && async.Sleep(ctx, handOverEvery) {
+		for _, m := range c.Status().Members {
+			if m.Role == cluster.RoleVoter && m.Problem == "" && !c.State().PoolMachines.Has(m.Name) {
+				return c.TransferLeadership(ctx, m.Name)
 			}
 		}
 	}

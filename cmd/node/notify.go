@@ -14,12 +14,10 @@ func (n *Node) newNotifications() error {
 	}
 
 	diagnose := func(ctx context.Context) notify.Diagnosis {
-		result := n.diagnose(ctx)
+		result := n.Diagnose(ctx)
 		return notify.Diagnosis{Problems: result.Problems, Warnings: result.Warnings, Unknown: result.Unknown}
 	}
-	loop := &notify.Loop{Cluster: n.cluster, Diagnose: diagnose, Sender: n.newSender(), Metrics: metrics, Log: n.log}
+	loop := &notify.Loop{Cluster: n.cluster, Diagnose: diagnose, Sender: notify.NewSender(n.cfg.Name, n.cluster, nil), Metrics: metrics, Log: n.log}
 	n.cluster.WhileLeader("notifications", loop.Run)
 	return nil
 }
-
-func (n *Node) newSender() *notify.Sender { return notify.NewSender(n.cfg.Name, n.cluster, nil) }

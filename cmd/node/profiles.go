@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/pprof"
 	"time"
@@ -9,15 +10,15 @@ import (
 
 // serveProfiles serves Go's profiles until ctx ends. Its address is on
 // loopback, which the configuration has checked.
-func (n *Node) serveProfiles(ctx context.Context) {
+func serveProfiles(ctx context.Context, addr string, log *slog.Logger) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	s := &http.Server{Addr: n.cfg.DebugAddr, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	s := &http.Server{Addr: addr, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer stop()
 	if err := s.ListenAndServe(); ctx.Err() == nil {
-		n.log.Warn("cannot serve pprof", "address", n.cfg.DebugAddr, "err", err)
+		log.Warn("cannot serve pprof", "address", addr, "err", err)
 	}
 }

@@ -4,13 +4,19 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"time"
 
 	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/cmd/node/credentials"
+	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/internal/sys/secureport"
 	"github.com/pacelinehq/paceline/keyvalue/resp"
+	"github.com/pacelinehq/paceline/monitoring/audit"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
 // redisServer is one of the node's ports for clients of Redis.
@@ -22,16 +28,38 @@ type redisServer struct {
 	ended chan struct{}
 }
 
+// redisPorts are those of the node's two ports that are open.
+type redisPorts struct {
+	servers []*redisServer
+	broker  *resp.Broker
+	now     func() time.Time
+	failed  failure
+}
+
 // newRedis listens for clients of Redis: for all at one port, and at the other for those that know Redis Cluster,
 // which go to the node that has a key.
 func (n *Node) newRedis() error {
+	var own string // where other nodes send cluster clients to reach this one; "" if they must forward instead
+	addresses := remote.NewRedisAddresses(n.cfg.Name, n.cluster, func() string { return own })
+	addresses.Serve()
 	if n.env.NoAPI || n.store == nil {
 		return nil
 	}
-	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
+
+	ports := &redisPorts{broker: resp.NewBroker(n.cfg.Name, n.cluster, n.reg), now: n.cluster.Now, failed: n.failed}
+	n.components.add(component{name: "Redis", on: hooks{serve: ports.start, closeRedis: ports.stop}, report: ports.report})
+
+	direct := func(ctx context.Context, node string) string {
+		isLocalOnly := n.cfg.RedisClusterAddr != config.Off && config.IsLoopback(n.cfg.RedisClusterAddr)
+		if node == n.cfg.Name && isLocalOnly { // then its own clients are on this machine
+			return n.cfg.RedisClusterAddr
+		}
+		return addresses.Of(ctx, node)
+	}
+	logins := redisLogins{api: n.api, access: n.access, trail: n.trail}
 	cfg := resp.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis, Secure: n.access.SecureRedis,
-		Direct: n.redisAddressOf, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
+		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: ports.broker, Authorize: logins.authorize, Secure: n.access.SecureRedis,
+		Direct: direct, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
 		name, flag string
@@ -51,7 +79,11 @@ func (n *Node) newRedis() error {
 			return config.ListenError("Redis address", port.flag, *port.addr, err)
 		}
 		*port.addr, cfg.Redirects = l.Addr().String(), port.redirects
-		n.redis = append(n.redis, &redisServer{Server: resp.New(cfg), name: port.name, conns: l})
+		ports.servers = append(ports.servers, &redisServer{Server: resp.New(cfg), name: port.name, conns: l})
+	}
+
+	if n.cfg.RedisClusterAddr != config.Off {
+		own = n.cfg.AdvertisedRedisCluster()
 	}
 	return nil
 }
@@ -63,69 +95,70 @@ func redisConnections(openFiles uint64) int {
 	return int(reserve / 3)
 }
 
-// authorizeRedis returns the rights of a client of Redis.
-func (n *Node) authorizeRedis(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error) {
-	from, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
-	var err error
-	if token != "" {
-		var t *fsm.Token
-		if t, err = n.api.Holder(ctx, token, secureport.SameMachine(from, local)); err == nil {
-			return t, n.api.Confirm(ctx, t, httpapi.DataPatience)
-		}
-		n.noteRefusal(from.String(), err)
-	}
-	if !fsm.IsToken(token) && n.access.IsOpen(from, local) {
-		return &fsm.Token{Role: fsm.RoleAdmin}, nil
-	}
-	return nil, err
-}
-
-// startRedis begins to answer. The clients go before the node ends its part in the cluster.
-func (n *Node) startRedis(ctx context.Context) {
-	for _, r := range n.redis {
+// start begins to answer. The clients go before the node ends its part in the cluster.
+func (p *redisPorts) start(ctx context.Context) {
+	for _, r := range p.servers {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		r.stop, r.ended = cancel, make(chan struct{})
 		go func() {
 			defer close(r.ended)
 			if err := r.Serve(ctx, r.conns); err != nil {
-				n.fail(fmt.Errorf("the Redis server stopped: %w", err))
+				p.failed.report(fmt.Errorf("the Redis server stopped: %w", err))
 			}
 		}()
 	}
 }
 
-// stopRedis lets the clients of Redis have their answers, and ends their connections.
-func (n *Node) stopRedis() {
-	for _, r := range n.redis {
+// stop lets the clients of Redis have their answers, and ends their connections.
+func (p *redisPorts) stop(context.Context) {
+	for _, r := range p.servers {
 		if r.stop == nil {
 			_ = r.conns.Close()
 			continue
 		}
 		r.stop()
 	}
-	for _, r := range n.redis {
+	for _, r := range p.servers {
 		if r.ended != nil {
 			<-r.ended
 		}
 	}
-	if n.broker != nil {
-		n.broker.Close()
+	p.broker.Close()
+}
+
+func (p *redisPorts) report(r *diagnosis.Report) {
+	for _, s := range p.servers {
+		nodereport.Port(r, s.name, s.Connections(), p.now())
 	}
 }
 
-// ownRedisAddress is where other nodes send cluster clients to reach this one; "" if they must forward instead.
-func (n *Node) ownRedisAddress() string {
-	if n.cfg.RedisClusterAddr == config.Off || len(n.redis) == 0 {
-		return ""
-	}
-	return n.cfg.AdvertisedRedisCluster()
+// redisLogins checks the tokens of clients of Redis as the API does.
+type redisLogins struct {
+	api    *apiServer
+	access *credentials.Access
+	trail  *audit.Trail // nil for none
 }
 
-// redisAddressOf is where this node sends cluster clients to reach a node.
-func (n *Node) redisAddressOf(ctx context.Context, node string) string {
-	isLocalOnly := n.cfg.RedisClusterAddr != config.Off && config.IsLoopback(n.cfg.RedisClusterAddr)
-	if node == n.cfg.Name && isLocalOnly { // then its own clients are on this machine
-		return n.cfg.RedisClusterAddr
+// authorize returns the rights of a client of Redis.
+func (l redisLogins) authorize(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error) {
+	from, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
+	var err error
+	if token != "" {
+		var t *fsm.Token
+		if t, err = l.api.Holder(ctx, token, secureport.SameMachine(from, local)); err == nil {
+			return t, l.api.Confirm(ctx, t, httpapi.DataPatience)
+		}
+		l.noteRefusal(from.String(), err)
 	}
-	return n.remote.redis.Of(ctx, node)
+	if !fsm.IsToken(token) && l.access.IsOpen(from, local) {
+		return &fsm.Token{Role: fsm.RoleAdmin}, nil
+	}
+	return nil, err
+}
+
+// noteRefusal tells the audit trail of a client of Redis that was turned away.
+func (l redisLogins) noteRefusal(address string, err error) {
+	if l.trail != nil {
+		l.trail.Note(fsm.AuditRecord{Client: fsm.Client{Address: address, Route: "redis-auth"}, Refused: fsm.KindOf(err)})
+	}
 }

@@ -3,11 +3,16 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"log/slog"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/mem"
 
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -17,47 +22,66 @@ const registerTimeout = 5 * time.Second
 // registerBackoff is the pause between two attempts to register.
 var registerBackoff = async.Backoff{First: 200 * time.Millisecond, Max: 5 * time.Second}
 
+// registration keeps the row of the node's process in the state.
+type registration struct {
+	row             fsm.Node
+	allowsArtifacts bool
+	// isInPlace is set if the process has taken over its predecessor's port for durable keys.
+	isInPlace bool
+	// dataDir has the node's incarnation; "" for a node that is not on this machine.
+	dataDir string
+	cluster *cluster.Cluster
+	failed  failure
+	log     *slog.Logger
+
+	registered atomic.Bool
+	hadLevel   atomic.Bool // see [registration.hasLevel]
+	known      bool        // the cluster has known this process; for keepRegistered
+}
+
 // keepRegistered sees to it that the state has this process of the node, and
 // has it as alive: at the start, and whenever the leader had taken it for dead.
-func (n *Node) keepRegistered(ctx context.Context) {
-	ctx = fsm.WithActor(ctx, "node "+n.cfg.Name)
+func (r *registration) keepRegistered(ctx context.Context) {
+	ctx = fsm.WithActor(ctx, "node "+r.row.Name)
 	pause := registerBackoff.First
 	for ctx.Err() == nil {
-		s := n.cluster.State()
-		if newestProcess(s, n.cfg.Name) > n.row.Incarnation {
+		s := r.cluster.State()
+		if newestProcess(s, r.row.Name) > r.row.Incarnation {
 			// The log may still be replayed: only the newest state has the newest number.
-			if s, err := n.cluster.StrongState(ctx); err == nil {
-				n.fail(n.outdated(newestProcess(s, n.cfg.Name)))
+			if s, err := r.cluster.StrongState(ctx); err == nil {
+				r.failed.report(r.outdated(newestProcess(s, r.row.Name)))
 				return
 			}
 			async.Sleep(ctx, registerBackoff.First)
 			continue
 		}
-		if row, _ := s.Nodes.Get(n.cfg.Name); !n.mustRegister(s) && isComplete(row, n.rowAt(s)) {
-			n.known = true
-			n.registered.Store(true)
+		if row, _ := s.Nodes.Get(r.row.Name); !r.mustRegister(s) && isComplete(row, r.rowAt(s)) {
+			r.known = true
+			r.registered.Store(true)
 			pause = registerBackoff.First
-			n.ownRowChanged(ctx, s.Index())
+			r.ownRowChanged(ctx, s.Index())
 			continue
 		}
-		n.registered.Store(!n.mustRegister(s)) // a node that only adds to its row stays ready
+		r.registered.Store(!r.mustRegister(s)) // a node that only adds to its row stays ready
 		// A node that has stopped applying the log does not see its own registration, and must not flood the leader.
-		if !n.register(ctx) || n.mustRegister(n.cluster.State()) {
+		if !r.register(ctx) || r.mustRegister(r.cluster.State()) {
 			async.Sleep(ctx, async.Jitter(pause))
 			pause = registerBackoff.Next(pause)
 		}
 	}
 }
 
-func (n *Node) mustRegister(s *fsm.State) bool {
-	row, ok := s.Nodes.Get(n.cfg.Name)
-	return !ok || row.Incarnation != n.row.Incarnation || row.State == fsm.NodeStateDown
+func (r *registration) mustRegister(s *fsm.State) bool {
+	row, ok := s.Nodes.Get(r.row.Name)
+	return !ok || row.Incarnation != r.row.Incarnation || row.State == fsm.NodeStateDown
 }
 
 // rowAt returns the node's row without the fields that a state's feature level does not allow yet.
-func (n *Node) rowAt(s *fsm.State) fsm.Node {
-	row := n.row
-	row.ArtifactPlatform = n.artifactPlatform(s)
+func (r *registration) rowAt(s *fsm.State) fsm.Node {
+	row := r.row
+	if r.allowsArtifacts && s.Level() >= fsm.LevelDeployments {
+		row.ArtifactPlatform = runtime.GOOS + "/" + runtime.GOARCH
+	}
 	if s.Level() < fsm.LevelOperations {
 		row.HTTP, row.HTTPS, row.PrivateInstances = "", "", nil
 	}
@@ -73,56 +97,90 @@ func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
 		(registered.PrivateInstances == nil) == (wanted.PrivateInstances == nil) && (registered.Allows == nil) == (wanted.Allows == nil)
 }
 
+// hasLevel reports whether a new cluster has its feature level, and the node has registered the fields of that level.
+// It stays true, because a level that rises later does so on all nodes at once.
+func (r *registration) hasLevel() bool {
+	if r.hadLevel.Load() {
+		return true
+	}
+	if r.cluster.AwaitsFirstLevel() {
+		return false
+	}
+
+	s := r.cluster.State()
+	row, isRegistered := s.Nodes.Get(r.row.Name)
+	if !isRegistered || !isComplete(row, r.rowAt(s)) {
+		return false
+	}
+	r.hadLevel.Store(true)
+	return true
+}
+
 // register proposes the node's row. A newer process of the same name is the
 // end of this one.
-func (n *Node) register(ctx context.Context) bool {
+func (r *registration) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	cmd, err := n.registration(ctx, n.cluster.State())
+	cmd, err := r.command(ctx, r.cluster.State())
 	if err == nil {
-		_, err = n.cluster.Propose(ctx, cmd)
+		_, err = r.cluster.Propose(ctx, cmd)
 	}
 	if err == nil {
-		n.log.Info("registered", "incarnation", n.row.Incarnation)
+		r.log.Info("registered", "incarnation", r.row.Incarnation)
 		return true
 	}
 	if fsm.KindOf(err) == fsm.Conflict {
-		n.fail(err)
+		r.failed.report(err)
 	} else if ctx.Err() == nil {
-		n.log.Warn("cannot register the node; will retry", "err", err)
+		r.log.Warn("cannot register the node; will retry", "err", err)
 	}
 	return false
 }
 
-// registration returns the command that registers this process. s may be old, as while the log is replayed.
-func (n *Node) registration(ctx context.Context, s *fsm.State) (_ fsm.RegisterNode, err error) {
-	isInPlace := n.env.Takeover.keepsKeysPort()
-	if isInPlace && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
-		if s, err = n.cluster.StrongState(ctx); err != nil {
+// command returns the command that registers this process. s may be old, as while the log is replayed.
+func (r *registration) command(ctx context.Context, s *fsm.State) (_ fsm.RegisterNode, err error) {
+	if r.isInPlace && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
+		if s, err = r.cluster.StrongState(ctx); err != nil {
 			return fsm.RegisterNode{}, err
 		}
 	}
-	return fsm.RegisterNode{Node: n.rowAt(s), InPlace: isInPlace && s.Level() >= fsm.LevelStateful}, nil
+	return fsm.RegisterNode{Node: r.rowAt(s), InPlace: r.isInPlace && s.Level() >= fsm.LevelStateful}, nil
 }
 
 // ownRowChanged returns when the node's own row, or the feature level, may have changed since an
 // index.
-func (n *Node) ownRowChanged(ctx context.Context, from uint64) {
-	for set, err := range n.cluster.Watch(ctx, from) {
+func (r *registration) ownRowChanged(ctx context.Context, from uint64) {
+	for set, err := range r.cluster.Watch(ctx, from) {
 		if err != nil || set.Reset {
 			return
 		}
 		for _, c := range set.Changes {
-			if c.Table == fsm.TableNodes && c.Key == n.cfg.Name || c.Table == fsm.TableClusters {
+			if (c.Table == fsm.TableNodes && c.Key == r.row.Name) || c.Table == fsm.TableClusters {
 				return
 			}
 		}
 	}
 }
 
+// outdated returns the error that ends this process, whose writes count as
+// those of an earlier one. A process that the cluster has known gives way to a
+// newer one. Any other has the wrong number, because the node's clock was ahead
+// once and its data directory has lost the number: it starts again with the next.
+// Where the newer one still lives, the next finds it when it joins, and ends.
+func (r *registration) outdated(newest uint64) error {
+	if r.known || r.dataDir == "" {
+		return fsm.Errorf(fsm.Conflict, "node", r.row.Name, "is registered by a newer process").
+			WithHint("node names must be unique; give the new machine a different --name and another --data-dir, and leave the original's as it is")
+	}
+	if err := writeIncarnation(r.dataDir, newest); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: the cluster has a higher incarnation number for this node", ErrRestart)
+}
+
 // offered is what the node has for instances: as declared, or all there is.
-func (n *Node) offered() fsm.Resources {
-	r := fsm.Resources{CPU: n.cfg.CPU, MemoryMiB: n.cfg.MemoryMiB}
+func offered(cfg *config.Config) fsm.Resources {
+	r := fsm.Resources{CPU: cfg.CPU, MemoryMiB: cfg.MemoryMiB}
 	r.CPU = cmp.Or(r.CPU, float64(runtime.NumCPU()))
 	if r.MemoryMiB == 0 {
 		if m, err := mem.VirtualMemory(); err == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/keyvalue/setaside"
+	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/scaling/drain"
 )
 
@@ -27,9 +27,7 @@ type remotes struct {
 	losses       *remote.Losses
 	output       *remote.Output
 	ports        *remote.Ports
-	redis        *remote.RedisAddresses
 	samples      *remote.Samples
-	setAside     *setaside.Service // nil without a store
 	shardLoads   *remote.ShardLoads
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
@@ -41,28 +39,45 @@ type remotes struct {
 	witness      *remote.Witness
 }
 
-// newRemotes makes the clients that need only the cluster. The others are made
+// connect makes the clients that need only the cluster. The others are made
 // after the parts that they read from.
-func (n *Node) newRemotes() error {
-	r := &n.remote
-	r.accessLogs = remote.NewAccessLogs(n.cluster)
-	r.activity = remote.NewActivity(n.cluster)
-	r.busyKeys = remote.NewBusyKeys(n.cluster)
-	r.certificates = remote.NewCertificates(n.cluster)
-	r.checks = remote.NewChecks(n.cluster)
-	r.images = remote.NewImages(n.cluster)
-	r.inFlight = remote.NewInFlight(n.cluster)
-	r.losses = remote.NewLosses(n.cluster)
-	r.metrics = remote.NewMetrics(n.cluster)
-	r.turns = remote.NewTurnHistories(n.cluster)
-	r.ports = remote.NewPorts(n.cluster)
-	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
-	r.samples = remote.NewSamples(n.cluster)
-	r.shardLoads = remote.NewShardLoads(n.cluster)
-	r.tallies = remote.NewTallies(n.cluster)
-	r.usage = remote.NewUsage(n.cluster)
-	r.volumes = remote.NewVolumes(n.cluster)
-	return nil
+func (r *remotes) connect(c *cluster.Cluster) {
+	r.accessLogs = remote.NewAccessLogs(c)
+	r.activity = remote.NewActivity(c)
+	r.busyKeys = remote.NewBusyKeys(c)
+	r.certificates = remote.NewCertificates(c)
+	r.checks = remote.NewChecks(c)
+	r.images = remote.NewImages(c)
+	r.inFlight = remote.NewInFlight(c)
+	r.losses = remote.NewLosses(c)
+	r.metrics = remote.NewMetrics(c)
+	r.turns = remote.NewTurnHistories(c)
+	r.ports = remote.NewPorts(c)
+	r.samples = remote.NewSamples(c)
+	r.shardLoads = remote.NewShardLoads(c)
+	r.tallies = remote.NewTallies(c)
+	r.usage = remote.NewUsage(c)
+	r.volumes = remote.NewVolumes(c)
+}
+
+// supply gives the API the clients, through which it reaches the data of all nodes.
+func (r *remotes) supply(c *httpapi.Config, members *cluster.Cluster) {
+	c.AccessLogs = r.accessLogs
+	c.AcknowledgeLoss = r.losses.Acknowledge
+	c.Consoles = r.consoles
+	c.DurableRanker = r.busyKeys
+	c.Fleet = fleet{members, r.checks}
+	c.Heartbeats = r.heartbeats
+	c.Images = r.images
+	c.InstanceUsage = r.usage.Of
+	c.Logs = r.logs
+	c.NodeMetrics = r.metrics.Of
+	c.Output = r.output.Of
+	c.Served = r.certificates
+	c.ShardLoads = r.shardLoads
+	c.Traffic = r.traffic
+	c.TurnHistory = r.turns
+	c.Volumes = r.volumes
 }
 
 // serveRemotes registers the handlers that every node has.
@@ -76,13 +91,9 @@ func (n *Node) serveRemotes() error {
 		remote.TallySource
 		remote.TrafficCounter
 	}
+	var ports remote.PortOpener
 	if n.proxy != nil { // a nil pointer would make an interface that is not nil
-		dataPlane = n.proxy
-	}
-
-	var certificates remote.CertificateSource
-	if n.certstore != nil {
-		certificates = n.certstore
+		dataPlane, ports = n.proxy, n.internal
 	}
 
 	r := &n.remote
@@ -90,12 +101,9 @@ func (n *Node) serveRemotes() error {
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
 	r.output = remote.NewOutput(n.cluster)
-	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 
-	r.accessLogs.Serve(n.accessLog)
 	r.activity.Serve(dataPlane)
-	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
 	r.consoles.Serve()
 	r.heartbeats.Serve()
@@ -104,9 +112,7 @@ func (n *Node) serveRemotes() error {
 	r.losses.Serve(n.lostLogs.Acknowledge)
 	r.metrics.Serve(n.reg)
 	r.output.Serve(n.agent)
-	r.ports.Serve(&n.cfg, n.portOpener())
-	r.redis.Serve()
-	r.samples.Serve(n.samplesSince)
+	r.ports.Serve(&n.cfg, ports)
 	r.samples.ServeDemand(dataPlane)
 	r.shardLoads.Serve(dataPlane)
 	r.suspects.Serve()
@@ -115,12 +121,11 @@ func (n *Node) serveRemotes() error {
 	r.traffic.Serve()
 	r.usage.Serve(n.agent)
 	r.witness.Serve()
-	if n.store != nil {
-		r.setAside = setaside.Serve(n.cluster, n.setAside, n.store)
-	}
 	if n.trail != nil {
 		r.audit.Serve(n.cluster, n.trail.Serve)
 	}
+
+	n.components.add(component{name: "consoles", on: hooks{closeConsoles: func(context.Context) { r.consoles.Close() }}})
 	return nil
 }
 

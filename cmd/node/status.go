@@ -2,29 +2,44 @@ package node
 
 import (
 	"cmp"
+	"context"
+	"log/slog"
 	"slices"
-	"strings"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cmd/node/config"
-	"github.com/pacelinehq/paceline/monitoring/diagnosis"
-	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
+	"github.com/pacelinehq/paceline/volumes"
 )
 
+// statusView describes the cluster as this node sees it.
+type statusView struct {
+	cfg        *config.Config
+	cluster    *cluster.Cluster
+	drivers    drivers
+	conditions func() []fsm.NodeCondition
+}
+
+func (n *Node) statusView() statusView {
+	return statusView{cfg: &n.cfg, cluster: n.cluster, drivers: n.drivers, conditions: n.monitor.Current}
+}
+
 // status describes the cluster in the API's words.
-func (n *Node) status() client.ClusterStatus {
-	st := n.cluster.Status()
+func (v statusView) status() client.ClusterStatus {
+	st := v.cluster.Status()
 	out := client.ClusterStatus{
 		ID: st.ClusterID, Leader: st.Leader, Term: st.Term, Index: st.Index, Problem: st.Problem,
 		Members:  make([]client.Member, len(st.Members)),
 		Quorum:   client.Quorum(st.Quorum),
-		Insecure: n.insecure(),
+		Insecure: v.insecure(),
 
-		FeatureLevel: n.cluster.State().Level(),
+		FeatureLevel: v.cluster.State().Level(),
 	}
 	out.Problem = cmp.Or(out.Problem, st.DigestAlarm)
 	if out.Problem == "" {
-		out.Problem = diskProblem(n.conditions())
+		out.Problem = diskProblem(v.conditions())
 	}
 	for k, m := range st.Members {
 		out.Members[k] = client.Member{
@@ -35,7 +50,7 @@ func (n *Node) status() client.ClusterStatus {
 	for _, f := range st.Foreign {
 		out.Foreign = append(out.Foreign, client.ForeignPeer(f))
 	}
-	for name := range n.cluster.State().Members.All() {
+	for name := range v.cluster.State().Members.All() {
 		if !slices.ContainsFunc(out.Members, func(m client.Member) bool { return m.Name == name }) {
 			out.Away = append(out.Away, name)
 		}
@@ -43,40 +58,78 @@ func (n *Node) status() client.ClusterStatus {
 	return out
 }
 
+// diskProblem says that a node's own disk is full or stalled; "" if it is neither. A follower with such
+// a disk still hears the leader, so Raft reports no problem.
+func diskProblem(own []fsm.NodeCondition) string {
+	for _, c := range own {
+		if c.Type == fsm.ConditionDiskFull {
+			return "the disk is full: " + c.Message
+		}
+		if c.Type == fsm.ConditionDiskStalled {
+			return "the disk has stalled: " + c.Message
+		}
+	}
+	return ""
+}
+
 // insecure lists what strangers can do at this node, a sentence for each open door.
-func (n *Node) insecure() (doors []string) {
-	if n.cluster.HasKey() && !n.cluster.Closed() {
-		doors = append(doors, "anyone who can reach the peer ports controls the cluster, until all nodes have the cluster key: "+cmp.Or(n.cluster.Missing(), "securing the cluster now"))
-	} else if !n.cluster.HasKey() {
+func (v statusView) insecure() (doors []string) {
+	if v.cluster.HasKey() && !v.cluster.Closed() {
+		doors = append(doors, "anyone who can reach the peer ports controls the cluster, until all nodes have the cluster key: "+cmp.Or(v.cluster.Missing(), "securing the cluster now"))
+	} else if !v.cluster.HasKey() {
 		doors = append(doors, "anyone who can reach the peer ports controls the cluster; see --cluster-key-file")
 	}
-	if !n.cluster.Closed() && n.cfg.TokenFile == "" && !config.IsLoopback(n.cfg.APIAddr) {
+	if !v.cluster.Closed() && v.cfg.TokenFile == "" && !config.IsLoopback(v.cfg.APIAddr) {
 		doors = append(doors, "anyone who can reach the API controls the cluster; see --token-file")
 	}
-	switch n.cfg.OpenAPI {
+	switch v.cfg.OpenAPI {
 	case config.OpenMachine:
 		doors = append(doors, "any program on this machine controls the cluster, because --open-api is set")
 	case config.OpenContainer:
 		doors = append(doors, "any client on this container's networks controls the cluster, because --open-api is set")
 	default: // with an open API, programs need no key
-		doors = append(doors, n.exposedKeys()...)
+		doors = append(doors, v.exposedKeys()...)
 	}
 	return doors
 }
 
-// explain says in a sentence why a group is as it is.
-func (n *Node) explain(group string) string { return n.explainGroup(group).Sentence }
+// exposer is a driver that knows whether its instances can read a file.
+type exposer interface{ Exposes(file string) bool }
 
-func (n *Node) explainGroup(group string) diagnosis.Explanation {
-	s := n.cluster.State()
-	e, err := scaling.Explain(s, group, n.cluster.Now(), scaling.DefaultLimits(), n.remote.suspects.Of(s, group))
-	if err != nil {
-		return diagnosis.Explanation{}
+// exposedKeys lists the keys of this node that uploaded programs can read, as open doors.
+func (v statusView) exposedKeys() (doors []string) {
+	c := v.cfg
+	for _, each := range v.drivers {
+		d, can := each.(exposer)
+		if !can || !c.AllowsArtifacts() || c.ExposesDockerSocket() { // in the last case the node starts no processes
+			continue
+		}
+		if d.Exposes(c.DataDir) {
+			return []string{"uploaded programs can read this node's keys, because they run as the node's user and Landlock is not enforced; " +
+				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline, or as root (" + permit.RootDropIn + ")"}
+		}
+		if confiner, canTell := each.(volumes.Confiner); canTell && c.Docker.On && !confiner.Confines() {
+			doors = append(doors, "uploaded programs can read the files of containers that have their user, because Landlock is not enforced; "+
+				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline")
+		}
+		for flag, file := range c.SecretFiles() {
+			if file != "" && d.Exposes(file) {
+				doors = append(doors, "uploaded programs can read the --"+flag+", because they run as the node's user; move it into the data directory")
+			}
+		}
+	}
+	slices.Sort(doors)
+	return doors
+}
+
+// logInsecure logs each open door. One that was left open on purpose for the programs of this machine is no warning.
+func (v statusView) logInsecure(ctx context.Context, log *slog.Logger) {
+	level := slog.LevelWarn
+	if v.cluster.Closed() {
+		level = slog.LevelInfo
 	}
 
-	parts := append([]string{e.Sentence}, n.remote.ports.Problems(s, group)...)
-	if outlook := n.poolOutlook(s, group, e.Unplaced); outlook != "" {
-		parts = append(parts, outlook)
+	for _, door := range v.insecure() {
+		log.Log(ctx, level, "INSECURE: "+door)
 	}
-	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced, Concentration: e.Concentration}
 }

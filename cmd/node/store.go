@@ -1,76 +1,142 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"iter"
+	"log/slog"
 	"path/filepath"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/cluster/wal"
-	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/durablekeys/keymetrics"
-	"github.com/pacelinehq/paceline/durablekeys/listeners"
-	"github.com/pacelinehq/paceline/durablekeys/turns"
+	"github.com/pacelinehq/paceline/cmd/node/memlimit"
+	"github.com/pacelinehq/paceline/durablekeys/turnhistory"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/keyvalue/job"
 	"github.com/pacelinehq/paceline/keyvalue/resp"
+	"github.com/pacelinehq/paceline/keyvalue/setaside"
 	"github.com/pacelinehq/paceline/keyvalue/store"
-	"github.com/pacelinehq/paceline/sharding/aside"
+	"github.com/pacelinehq/paceline/keyvalue/storemetrics"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
-// newStore makes what keeps this node's part of the keyspaces' data.
+// storeFiles are the directories of a node's store.
+type storeFiles struct {
+	log wal.Directory
+	// copies has the replicas that may have had writes which the cluster lacks.
+	copies *setaside.Dir
+}
+
+// setAsidePaths implements [store.Config.SetAsidePaths].
+func (f storeFiles) setAsidePaths() []string {
+	paths := f.log.SetAsideCopies()
+	if f.copies.HasFiles() {
+		paths = append(paths, f.copies.Path())
+	}
+	return paths
+}
+
+// newStore makes what keeps this node's part of the keyspaces' data, and the durable keys on top of it.
 func (n *Node) newStore() error {
-	directory := n.env.StoreDirectory
-	var saveCopy func(aside.Origin, iter.Seq[*store.Entry]) error
-	open := n.env.OpenStore
-	if open == nil {
-		if n.env.Storage != nil {
-			return nil // there is no directory
-		}
-		directory = n.storeDir()
-		open = func() (store.Log, error) { return wal.PrepareRecords(directory.Path()) }
+	past := turnhistory.New(n.cluster)
+	if n.env.isOnMachine() || n.env.OpenStore != nil {
+		n.addStore(past.Clear)
 	}
+	n.newDurableKeys(past)
+	return nil
+}
 
-	if n.savesCopies() {
-		saveCopy = n.setAside.Save
+func (n *Node) addStore(onErasure func()) {
+	files := storeFiles{
+		log:    wal.Directory(filepath.Join(n.cfg.DataDir, "store")),
+		copies: setaside.Open(cmp.Or(n.env.SetAsideDir, filepath.Join(n.cfg.DataDir, "store.set-aside"))),
 	}
-
-	var seen store.Cluster = storeCluster{n.cluster}
-	if n.env.WrapStore != nil {
-		seen = n.env.WrapStore(seen)
-	}
+	hasOwnLog := n.env.OpenStore == nil
+	savesCopies := hasOwnLog || n.env.SetAsideDir != ""
 
 	n.commands = resp.NewCommands()
-	limit, maxInherited := n.storeLimits()
-	n.store = store.New(store.Config{
-		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: seen, Commands: n.commands, Logger: n.log, Open: open,
-		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
-		Directory: directory, SaveCopy: saveCopy, SetAsidePaths: n.setAsidePaths, LostLogs: n.lostIndexes, OnErasure: n.turnHistory.Clear,
-	})
-	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
-	n.keyListeners = listeners.NewClient(n.cluster, n.turnClient)
-	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
-	n.keyMetrics = keymetrics.New(n.cluster, n.erasureBacklog)
-	return errors.Join(n.reg.Register(storeCollector{n.store}), n.reg.Register(n.keyMetrics), n.reg.Register(listenerCollector{n.keyListeners}))
-}
-
-// lostIndexes implements [store.Config.LostLogs].
-func (n *Node) lostIndexes() map[string]uint64 {
+	cfg := store.Config{
+		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log,
+		Open: n.env.OpenStore, Directory: n.env.StoreDirectory, MemoryLimit: n.cfg.StoreMemoryMiB << 20,
+		SetAsidePaths: files.setAsidePaths, OnErasure: onErasure,
+		LostLogs: func() map[string]uint64 { return firstLostIndexes(n.lostLogs) },
+	}
+	if hasOwnLog {
+		cfg.Directory = files.log
+		cfg.Open = func() (store.Log, error) { return wal.PrepareRecords(files.log.Path()) }
+	}
+	if savesCopies {
+		cfg.SaveCopy = files.copies.Save
+	}
+	if n.env.isOnMachine() {
+		cfg.MemoryLimit, cfg.MaxInheritedLimit = storeLimits(cfg.MemoryLimit, n.log)
+	}
+	if n.env.WrapStore != nil {
+		cfg.Cluster = n.env.WrapStore(cfg.Cluster)
+	}
 	if n.env.Omit.Has(safeguard.SaveLostKeys) {
-		return nil
+		cfg.LostLogs = func() map[string]uint64 { return nil }
 	}
+	s := store.New(cfg)
+	n.store = s
 
-	from := map[string]uint64{}
-	for _, r := range n.lostLogs.List() {
-		from[r.ID] = r.From
+	run := []func(context.Context){s.Run}
+	if savesCopies {
+		judge := &setaside.Judge{Node: n.cfg.Name, Dir: files.copies, Store: s, Cluster: n.cluster, Log: n.log}
+		run = append(run, judge.Run)
 	}
-	return from
+	handOver := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+		defer cancel()
+		s.HandOver(ctx)
+	}
+	jobs := job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: s})
+	copies := setaside.Serve(n.cluster, files.copies, s)
+
+	n.components.add(component{
+		name:    "store",
+		on:      hooks{openStore: n.loops.start(run...), handOverShards: handOver},
+		metrics: []prometheus.Collector{storemetrics.Collector{Store: s}},
+		checks:  files.checks(s, hasOwnLog),
+		report: func(r *diagnosis.Report) {
+			nodereport.Store(r, s)
+			r.LostKeys = files.copies.Losses()
+		},
+		evidence: func(e *diagnosis.Evidence) { nodereport.Keyspaces(e, s.RecentUsage()) },
+		api:      func(c *httpapi.Config) { c.Keys, c.Jobs, c.SetAside = s, jobs, copies },
+	})
 }
 
-// storeDir is the directory of the store's log.
-func (n *Node) storeDir() wal.Directory { return wal.Directory(filepath.Join(n.cfg.DataDir, "store")) }
+// checks returns those of a store. Its disk is checked only if its log is in these files.
+func (f storeFiles) checks(s *store.Store, hasOwnLog bool) []conditions.Check {
+	checks := []conditions.Check{
+		conditions.Store(f.log.Path(), s.Failure), conditions.Appends("the store", s.AppendTime), conditions.StoreMemory(s.LocalUsage),
+		conditions.Replicas(s.Faults), conditions.ReplicasSetAside(f.copies.Path(), f.copies.HasFiles),
+	}
+	if hasOwnLog {
+		checks = append(checks, conditions.StoreFull(s.DiskIsFull), conditions.StoreSetAside(f.log.SetAsideCopies))
+	}
+	return checks
+}
+
+// storeLimits returns the store's memory limit on this machine, for a --store-memory or 0, and how far that may rise for data from before an upgrade.
+func storeLimits(limit int64, log *slog.Logger) (_, maxInherited int64) {
+	machine := memlimit.Detect()
+	if limit == 0 {
+		return machine.StoreLimit(), machine.MaxStoreLimit()
+	}
+
+	if limit > machine.MaxStoreLimit() {
+		log.Warn("--store-memory is too high for the memory that this process may use; the node may run out of memory before writes are refused",
+			"limitBytes", limit, "safeBytes", machine.MaxStoreLimit())
+	}
+	return limit, 0
+}
 
 // storeCluster tells a store which of its calls may have arrived.
 type storeCluster struct{ *cluster.Cluster }
@@ -95,14 +161,6 @@ func outcome(answer []byte, err error) ([]byte, error) {
 	return answer, err
 }
 
-// Jobs computes over the data of keyspaces; nil for a node without a store.
-func (n *Node) Jobs() httpapi.Jobs {
-	if n.store == nil {
-		return nil
-	}
-	return n.jobs
-}
-
 // Keys reads and writes the keys of keyspaces; nil for a node without a store.
 func (n *Node) Keys() httpapi.Keys {
 	if n.store == nil {
@@ -111,39 +169,12 @@ func (n *Node) Keys() httpapi.Keys {
 	return n.store
 }
 
-// KeyStorage reads and writes durable keys for their owners; nil for a node without a store.
-func (n *Node) KeyStorage() durablekeys.Storage {
+// StoreLoad returns what the entries of the node's store take in memory and in its log, and whether it is sending copies of shards to others.
+func (n *Node) StoreLoad() (inMemory, onDisk int64, isCopying bool) {
 	if n.store == nil {
-		return nil
-	}
-	return n.store.DurableKeys()
-}
-
-// DurableCounter counts durable keys; nil for a node without a store.
-func (n *Node) DurableCounter() durablekeys.Counter {
-	if n.store == nil {
-		return nil
-	}
-	return n.store
-}
-
-// DurableKeys reads durable keys for operators; nil for a node without a store.
-func (n *Node) DurableKeys() durablekeys.Inspector {
-	if n.store == nil {
-		return nil
-	}
-	return n.store.DurableKeys()
-}
-
-// IsCopyingShards reports whether the node is sending copies of shards to others.
-func (n *Node) IsCopyingShards() bool { return n.store != nil && n.store.IsCopying() }
-
-// StoredBytes returns what the entries of the node's store take in memory, and in its log.
-func (n *Node) StoredBytes() (inMemory, onDisk int64) {
-	if n.store == nil {
-		return 0, 0
+		return 0, 0, false
 	}
 
 	own, _ := n.store.LocalUsage()
-	return own.Bytes, own.DiskBytes
+	return own.Bytes, own.DiskBytes, n.store.IsCopying()
 }

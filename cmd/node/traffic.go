@@ -2,25 +2,47 @@ package node
 
 import (
 	"context"
+	"log/slog"
+	"net/netip"
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/memlimit"
+	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/internal/sys/openfiles"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/nodereport"
+	"github.com/pacelinehq/paceline/routing/accesslog"
 	"github.com/pacelinehq/paceline/routing/cert/certstore"
+	"github.com/pacelinehq/paceline/routing/internalport"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
+// dataPlane is the proxy with its sessions. Both outlast the node's loops in an upgrade in place.
+type dataPlane struct {
+	proxy    *proxy.Proxy
+	sessions *session.Manager
+	// watchFiles reloads the certificates that the proxy has from files.
+	watchFiles func(context.Context)
+	now        func() time.Time
+	log        *slog.Logger
+	outlasting loops
+}
+
 // newProxy makes the node's data plane. With --traffic-addr off it still serves HTTPS and internal services.
 func (n *Node) newProxy() error {
 	if n.env.NoAPI {
+		n.remote.accessLogs.Serve(nil)
+		n.remote.certificates.Serve(nil)
 		return nil
 	}
-	proposer := dataPlaneCluster{portGuard{n.cluster, n.remote.ports}, &n.relay}
-	n.sessions = session.NewManager(proposer, n.log)
+	proposer := dataPlaneCluster{portGuard{n.cluster, n.remote.ports}, &n.handover.relay}
+	sessions := session.NewManager(proposer, n.log)
 
 	trusted, err := n.cfg.TrustedNetworks()
 	if err != nil {
@@ -31,55 +53,144 @@ func (n *Node) newProxy() error {
 	}
 
 	cfg := proxy.Config{
-		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: proposer, Sessions: n.sessions,
+		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: proposer, Sessions: sessions,
 		Addr: unlessOff(n.cfg.TrafficAddr), HTTPAddr: unlessOff(n.cfg.HTTPAddr), HTTPSAddr: unlessOff(n.cfg.HTTPSAddr), InternalAddr: n.cfg.InternalAddr,
 		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
-		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
-		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors,
+		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: freeBytesOf(n.cfg.DataDir)},
+		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster,
 	}
-	if n.env.Storage == nil { // or it does not run on this machine
+	if n.env.isOnMachine() {
 		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
 	}
-	if n.store != nil {
-		n.keys = n.newKeysServer()
-		cfg.Keys, cfg.KeysPort, cfg.Turns = n.keys, n.cfg.KeysPort, n.turnClient
-		cfg.Listeners = n.keyListeners
+	if n.keys != nil {
+		cfg.Keys, cfg.KeysPort = n.openKeysPort(), n.cfg.KeysPort
+		cfg.Turns, cfg.Listeners = n.keys.Turns(), n.keys.Listeners()
 	}
-	cfg.Secrets = n.cluster
-	n.accessLog = n.newAccessLog()
-	if n.accessLog != nil {
-		cfg.Recorder = n.accessLog
-	}
+	n.newAccessLog(&cfg)
 	if n.cfg.TrafficCert != "" && cfg.Addr != "" {
 		if err := n.certs.LoadTraffic(); err != nil {
 			return err
 		}
 		cfg.TLS = n.certs.TrafficTLS()
 	}
-	if n.cfg.ServesHTTPS() {
-		n.certstore = certstore.New(certstore.Config{Cluster: n.cluster, ChallengesOnly: cfg.HTTPSAddr == "", Logger: n.log})
-		n.reg.MustRegister(n.certstore)
-		cfg.Certificates = n.certstore
-	}
-
-	n.cluster.WhileLeader("certificate anchor", certstore.Anchor(n.cluster))
+	n.newCertStore(&cfg)
 
 	n.proxy, err = proxy.New(cfg)
 	if err != nil {
 		return err
 	}
+	plane := &dataPlane{proxy: n.proxy, sessions: sessions, watchFiles: n.certs.WatchFiles, now: n.cluster.Now, log: n.log}
+	n.components.add(plane.component(&n.loops))
 
-	n.row.Traffic = n.listensAt(&n.cfg.TrafficAddr, n.proxy.Addr())
-	n.row.HTTP = n.listensAt(&n.cfg.HTTPAddr, n.proxy.HTTPAddr())
-	n.row.HTTPS = n.listensAt(&n.cfg.HTTPSAddr, n.proxy.HTTPSAddr())
-	return nil
+	n.row.Traffic = listensAt(&n.cfg, &n.cfg.TrafficAddr, n.proxy.Addr())
+	n.row.HTTP = listensAt(&n.cfg, &n.cfg.HTTPAddr, n.proxy.HTTPAddr())
+	n.row.HTTPS = listensAt(&n.cfg, &n.cfg.HTTPSAddr, n.proxy.HTTPSAddr())
+	return n.newInternalPorts()
 }
 
-// apiConnections keeps the API within half of the descriptors that traffic leaves, or five eighths with its own reserve.
-// Raft and checks have the rest.
-func apiConnections() int {
-	_, reserve := openfiles.Divide(openfiles.Limit())
-	return int(min(reserve/2, httpapi.DefaultConnections))
+// component runs the proxy's updates among a node's loops. Its listeners and sessions go on without them.
+func (d *dataPlane) component(node *loops) component {
+	start := func(ctx context.Context) {
+		node.start(d.watchFiles)(ctx)
+		d.outlasting.start(d.sessions.Run)(d.outlasting.begin(ctx))
+		d.proxy.Start() // a takeover must have claimed all its sockets when the node's Start returns
+		node.start(d.proxy.Run)(ctx)
+	}
+
+	return component{
+		name: "proxy",
+		on: hooks{
+			serve:         start,
+			failReadiness: func(context.Context) { d.proxy.NotReady() },
+			finishProxied: d.finish,
+			closeTraffic:  d.close,
+			abortTraffic:  func(ctx context.Context) { _ = d.proxy.Shutdown(ctx) },
+			retireProxy:   d.proxy.Retire,
+			awaitTraffic:  d.endSessions,
+		},
+		report: func(r *diagnosis.Report) { nodereport.Proxy(r, d.proxy, d.now()) },
+		api:    func(c *httpapi.Config) { c.Sessions, c.DurableSender = d.sessions, d.proxy },
+	}
+}
+
+func (d *dataPlane) finish(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
+	defer cancel()
+	d.proxy.Finish(ctx)
+}
+
+func (d *dataPlane) close(ctx context.Context) {
+	if d.proxy.Shutdown(ctx) != nil {
+		d.log.Warn("proxied requests did not finish in time; their connections were closed")
+	}
+}
+
+func (d *dataPlane) endSessions(ctx context.Context) {
+	d.outlasting.end(ctx)
+	d.outlasting.await(ctx)
+}
+
+// newAccessLog gives the proxy the store of the services' access logs, if the node has a data directory.
+func (n *Node) newAccessLog(cfg *proxy.Config) {
+	if !n.env.isOnMachine() {
+		n.remote.accessLogs.Serve(nil)
+		return
+	}
+
+	isDeleted := func(key accesslog.Key) bool {
+		isConfirmed := n.cluster.Confirmed() // before the state is taken, which may get newer in between
+		g, exists := n.cluster.State().Groups.Get(key.Group)
+		return isConfirmed && (!exists || accesslog.KeyOf(g.Name, g.CreatedAt) != key)
+	}
+	logs := accesslog.New(accesslog.Config{
+		Dir: filepath.Join(n.cfg.DataDir, "access"), Node: n.cfg.Name, Now: n.cluster.Now, FreeBytes: freeBytesOf(n.cfg.DataDir), IsDeleted: isDeleted, Log: n.log,
+	})
+	cfg.Recorder = logs
+	n.remote.accessLogs.Serve(logs)
+	n.components.add(component{name: "access log", on: hooks{serve: n.loops.start(logs.Run)}})
+}
+
+// newCertStore gives the proxy the cluster's certificates and challenges, if it has a listener for them.
+func (n *Node) newCertStore(cfg *proxy.Config) {
+	n.cluster.WhileLeader("certificate anchor", certstore.Anchor(n.cluster))
+	if !n.cfg.ServesHTTPS() {
+		n.remote.certificates.Serve(nil)
+		return
+	}
+
+	certs := certstore.New(certstore.Config{Cluster: n.cluster, ChallengesOnly: cfg.HTTPSAddr == "", Logger: n.log})
+	cfg.Certificates = certs
+	n.remote.certificates.Serve(certs)
+
+	start := func(ctx context.Context) {
+		certs.Load(ctx) // before the proxy starts, or the connections that wait already would find no certificate
+		n.loops.start(certs.Run)(ctx)
+	}
+	n.components.add(component{name: "certificates", on: hooks{serve: start}, metrics: []prometheus.Collector{certs}})
+}
+
+// newInternalPorts makes what opens the proxy's internal services to this node's instances.
+func (n *Node) newInternalPorts() error {
+	loopback, err := netip.ParseAddr(n.cfg.InternalAddr)
+	if err != nil {
+		return err
+	}
+
+	neighbors := remote.NewBridges(n.cluster, remote.NetworkStackID())
+	neighbors.Serve(n.proxy)
+	cfg := internalport.Config{
+		Node: n.cfg.Name, State: n.cluster.State, Loopback: loopback.Unmap(), KeysPort: n.cfg.KeysPort, Proxy: n.proxy, Neighbors: neighbors, Log: n.log,
+	}
+	for _, d := range n.drivers {
+		if engine, ok := d.(internalport.Engine); ok {
+			cfg.Engine = engine
+		}
+	}
+	n.internal = internalport.New(cfg)
+
+	unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.internal) }
+	n.components.add(component{name: "internal ports", on: hooks{serve: n.loops.start(n.internal.Run)}, checks: []conditions.Check{conditions.Ports(unopened)}})
+	return nil
 }
 
 func unlessOff(addr string) string {
@@ -90,87 +201,12 @@ func unlessOff(addr string) string {
 }
 
 // listensAt writes the address that a listener got into its setting, and returns it as others reach it; "" if it is off.
-func (n *Node) listensAt(setting *string, bound string) string {
+func listensAt(cfg *config.Config, setting *string, bound string) string {
 	if bound == "" {
 		return ""
 	}
 	*setting = bound
-	return n.cfg.Reachable(bound)
-}
-
-// startTraffic begins to route.
-func (n *Node) startTraffic(ctx context.Context) {
-	if n.proxy == nil {
-		return
-	}
-
-	if n.certstore != nil {
-		n.certstore.Load(ctx) // first, or the connections that wait already would find no certificate
-		n.wg.Go(func() { n.certstore.Run(ctx) })
-	}
-	if n.accessLog != nil {
-		n.wg.Go(func() { n.accessLog.Run(ctx) })
-	}
-	n.wg.Go(func() { n.certs.WatchFiles(ctx) })
-
-	sessions, stopSessions := context.WithCancel(context.WithoutCancel(ctx))
-	n.stopSessions = stopSessions
-	n.dataPlane.Go(func() { n.sessions.Run(sessions) })
-
-	n.proxy.Start() // a takeover must have claimed all its sockets when the node's Start returns
-	n.wg.Go(func() { n.proxy.Run(ctx) })
-	n.wg.Go(func() { n.internal.run(ctx) })
-	n.wg.Go(func() { n.sampleTraffic(ctx) })
-	if n.keys != nil {
-		n.wg.Go(func() { n.keys.clients.Run(ctx) })
-	}
-}
-
-// routesRequests reports whether requests can arrive at the proxy. If not, its zeros are no measurements.
-func (n *Node) routesRequests() bool {
-	if n.proxy == nil {
-		return false
-	}
-	if n.row.Traffic != "" || n.cfg.ServesHTTPS() {
-		return true
-	}
-
-	for _, g := range n.cluster.State().Groups.All() {
-		if g.Service.IsInternal() || g.Service.IsDurable() { // alarms and calls between keys
-			return true
-		}
-	}
-	return false
-}
-
-// endTraffic ends the data plane and the DNS server at once.
-func (n *Node) endTraffic() {
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
-	if n.proxy != nil {
-		_ = n.proxy.Shutdown(ended)
-	}
-	_ = n.stopDNS(ended)
-	n.awaitDataPlane()
-}
-
-// stopTraffic closes the service ports and the DNS server, and waits for the last requests.
-func (n *Node) stopTraffic(ctx context.Context, timeout time.Duration) {
-	if n.proxy != nil && within(ctx, timeout, n.proxy.Shutdown) != nil {
-		n.log.Warn("proxied requests did not finish in time; their connections were closed")
-	}
-	if err := n.stopDNS(context.WithoutCancel(ctx)); err != nil {
-		n.log.Warn("the DNS server did not shut down gracefully", "err", err)
-	}
-	n.awaitDataPlane()
-}
-
-// awaitDataPlane ends the goroutines that are left once the proxy and the DNS server have shut down.
-func (n *Node) awaitDataPlane() {
-	if n.stopSessions != nil {
-		n.stopSessions()
-	}
-	n.dataPlane.Wait()
+	return cfg.Reachable(bound)
 }
 
 // Traffic is the address of the shared traffic listener, or "".

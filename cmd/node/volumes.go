@@ -1,29 +1,38 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
-	"path/filepath"
 	"time"
 
-	"github.com/shirou/gopsutil/v4/disk"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/volumes"
+	"github.com/pacelinehq/paceline/volumes/volumebackup"
+	"github.com/pacelinehq/paceline/volumes/volumemove"
 )
 
-func (n *Node) volumesDir() string {
-	return cmp.Or(n.env.VolumeDir, filepath.Join(n.cfg.DataDir, "volumes"))
+// nodeVolumes are the volumes of this node, with their moves and backups. The agent's loop drives them, so they need none of their own.
+type nodeVolumes struct {
+	*volumes.Manager
+	mover *volumemove.Mover
+	// files carries the files of volumes to and from backups.
+	files *volumebackup.Service
+
+	// dataDir and api name the node in a finding.
+	dataDir, api string
+	log          *slog.Logger
 }
 
-// newVolumes makes the manager of this node's volumes, which the agent drives.
+// newVolumes makes this node's part in volumes.
 func (n *Node) newVolumes() error {
 	cfg := volumes.Config{
-		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: n.view(), Store: volumes.NewStore(n.volumesDir()),
+		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: n.view(), Store: volumes.NewStore(n.env.volumesDir(n.cfg.DataDir)),
 		Drivers: n.drivers, FreeBytes: freeBytesAt, NeedsHelpers: os.Geteuid() != 0 && docker.CanRunHelpers(), Logger: n.log,
 	}
 	cfg.Prefetch = func(ctx context.Context, group string, r fsm.Release) error {
@@ -34,28 +43,39 @@ func (n *Node) newVolumes() error {
 		return found
 	}
 
-	n.volumes = volumes.NewManager(cfg)
-	n.remote.volumes.Serve(n.volumes.Volumes)
-	n.remote.volumes.ServeSync(n.volumes.Sync)
-	return n.reg.Register(n.volumes)
-}
-
-// holdVolumes follows the finding that the Raft log is an old copy. The volumes may be as old.
-func (n *Node) holdVolumes(last uint64) error {
-	finding := fmt.Sprintf("its Raft log ended at entry %d, found at %s on %s", last, time.Now().UTC().Format(time.RFC3339), n.cfg.AdvertisedAPI())
-	if err := n.volumes.Store().Hold(finding); err != nil {
-		return fsm.Errorf(fsm.Unavailable, "data directory", n.cfg.DataDir, "is an old copy, and its volumes cannot be marked as held: %v", err).
-			WithHint("check that the directory is writable and the disk is not full")
+	manager := volumes.NewManager(cfg)
+	n.remote.volumes.Serve(manager.Volumes)
+	n.remote.volumes.ServeSync(manager.Sync)
+	n.volumes = &nodeVolumes{
+		Manager: manager,
+		mover:   volumemove.New(volumemove.Config{Node: n.cfg.Name, Cluster: n.cluster, Volumes: manager, Logger: n.log}),
+		files:   volumebackup.New(volumebackup.Config{Node: n.cfg.Name, Cluster: n.cluster, Volumes: manager}),
+		dataDir: n.cfg.DataDir, api: n.cfg.AdvertisedAPI(), log: n.log,
 	}
-
-	n.log.Warn("this node's disk was cloned or reverted; any volumes on it are held until they are adopted", "index", last)
+	n.components.add(component{name: "volumes", metrics: []prometheus.Collector{manager}})
 	return nil
 }
 
-func freeBytesAt(dir string) (int64, error) {
-	u, err := disk.Usage(dir)
-	if err != nil {
-		return 0, err
+// Reconcile implements [agent.Volumes].
+func (v *nodeVolumes) Reconcile() {
+	v.Manager.Reconcile()
+	v.mover.Reconcile()
+}
+
+func (v *nodeVolumes) close() {
+	v.files.Close()
+	v.mover.Close()
+	v.Close()
+}
+
+// hold follows the finding that the Raft log is an old copy. The volumes may be as old.
+func (v *nodeVolumes) hold(last uint64) error {
+	finding := fmt.Sprintf("its Raft log ended at entry %d, found at %s on %s", last, time.Now().UTC().Format(time.RFC3339), v.api)
+	if err := v.Store().Hold(finding); err != nil {
+		return fsm.Errorf(fsm.Unavailable, "data directory", v.dataDir, "is an old copy, and its volumes cannot be marked as held: %v", err).
+			WithHint("check that the directory is writable and the disk is not full")
 	}
-	return int64(u.Free), nil
+
+	v.log.Warn("this node's disk was cloned or reverted; any volumes on it are held until they are adopted", "index", last)
+	return nil
 }

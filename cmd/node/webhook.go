@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"crypto/x509"
 
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/scaling/driver/webhook"
 )
 
-func (n *Node) addWebhookDriver() error {
-	c := n.cfg.Webhook
+// addWebhook adds the driver of a provisioner, if one is configured.
+func (ds *drivers) addWebhook(c config.Webhook, state func() *fsm.State) error {
 	if c.URL == "" {
 		return nil
 	}
@@ -18,13 +19,13 @@ func (n *Node) addWebhookDriver() error {
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "configuration", "", "--webhook-key-file cannot be read: %v", err)
 	}
-	cfg := webhook.Config{URL: c.URL, Key: bytes.TrimSpace(key), Cluster: func() string { return n.cluster.State().ClusterID() }}
+	cfg := webhook.Config{URL: c.URL, Key: bytes.TrimSpace(key), Cluster: func() string { return state().ClusterID() }}
 	if cfg.Roots, err = readRoots("webhook-ca-file", c.CAFile); err != nil {
 		return err
 	}
 	d, err := webhook.New(cfg)
 	if err == nil {
-		n.drivers = append(n.drivers, d)
+		*ds = append(*ds, d)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-// Package keymetrics exports the durations of turns, the repairs of durable keys, and a node's backlog of erasure. No label has a key.
+// Package keymetrics exports a node's turns with their durations, its listeners, the repairs of durable keys, and its backlog of erasure. No label has a key.
 package keymetrics
 
 import (

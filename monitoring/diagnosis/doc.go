@@ -6,5 +6,5 @@
 //
 // To add a rule, write a function that calls report, and add a row to the table in rules.go and to the
 // table in docs/reference/monitoring.md. If the rule needs more than the replicated
-// state, add a field to [Evidence], and fill it in cmd/node/diagnosis.go.
+// state, add a field to [Evidence], and fill it in package nodereport.
 package diagnosis

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/internalport"
 )
 
 // portsTimeout bounds a round of calls about ports. A node that does not respond in time is left out.
@@ -45,17 +46,6 @@ func withOwnUse(problem, own string) string {
 		return problem
 	}
 	return problem + " (the node uses it for " + own + ")"
-}
-
-// InternalPorts returns the ports of the internal services.
-func InternalPorts(s *fsm.State) map[int]bool {
-	ports := map[int]bool{}
-	for _, g := range s.Groups.All() {
-		if g.Service.IsInternal() {
-			ports[g.Service.Internal.Port] = true
-		}
-	}
-	return ports
 }
 
 // isPublicPort reports whether a service has a public listener on a port.
@@ -112,7 +102,7 @@ func (p *Ports) Serve(own Listeners, opener PortOpener) {
 
 		closed := opener.PortErrors()
 		s := p.cluster.State()
-		internal := InternalPorts(s)
+		internal := internalport.OfServices(s)
 		for _, port := range ports {
 			isForKeys := own.IsKeysPort(port) && !isPublicPort(s, port)
 			host, opens := own.PortHost(internal[port] || isForKeys)

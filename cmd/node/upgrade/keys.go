@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// keysRelay is the [node.KeysRelay] of a node that has yielded. It passes requests to the node that has the data
+// keysRelay is the [keyservice.Relay] of a node that has yielded. It passes requests to the node that has the data
 // directory, and waits while there is none.
 type keysRelay struct{ p *Process }
 
@@ -68,12 +68,12 @@ func isUnserved(err error) bool {
 
 // ownKeys returns the server of this process's node. If there is none, it responds with a status that asks for another try.
 func (p *Process) ownKeys(w http.ResponseWriter) durablekeys.Server {
-	server := p.Node().KeyServer()
-	if server == nil || p.hasYielded.Load() {
+	keys := p.Node().DurableKeys()
+	if keys == nil || p.hasYielded.Load() {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return nil
 	}
-	return server
+	return keys.Port()
 }
 
 func (p *Process) serveKeys(w http.ResponseWriter, r *http.Request) {

@@ -20,7 +20,7 @@ type turnAnswer struct {
 	Error  *fsm.Error `json:"error,omitempty"`
 }
 
-// CallLeader implements [node.KeysRelay].
+// CallLeader implements [keyservice.Relay].
 func (r keysRelay) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
 	var a turnAnswer
 	if err := r.callOnce(ctx, pathTurn, turnCall{Group: group, Key: []byte(key), Call: call}, &a); err != nil {
@@ -38,7 +38,7 @@ func (p *Process) serveTurn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	answer, err := p.Node().TurnCaller().CallLeader(r.Context(), c.Group, string(c.Key), c.Call)
+	answer, err := p.Node().DurableKeys().Caller().CallLeader(r.Context(), c.Group, string(c.Key), c.Call)
 	a := turnAnswer{Answer: answer}
 	if err != nil {
 		a.Error = fsm.Errorf(fsm.KindOf(err), "", "", "%v", err)

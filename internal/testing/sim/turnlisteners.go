@@ -88,7 +88,7 @@ func (m *machine) listenerOpener() (durablekeys.ListenerOpener, int) {
 	if m.proc == nil {
 		return nil, m.epoch
 	}
-	return m.proc.ListenerOpener(), m.epoch
+	return m.proc.DurableKeys().Listeners(), m.epoch
 }
 
 // open runs a connection's opening turn, and returns its listener if it has been accepted.

@@ -138,7 +138,7 @@ func (m *machine) turnTaker() (durablekeys.TurnTaker, int) {
 	if m.proc == nil {
 		return nil, m.epoch
 	}
-	return m.proc.TurnTaker(), m.epoch
+	return m.proc.DurableKeys().Turns(), m.epoch
 }
 
 // call sends a request through a node, and records the outcome. It returns the run whose response it has got, or nil.

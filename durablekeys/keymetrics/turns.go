@@ -1,82 +1,19 @@
-package node
+package keymetrics
 
 import (
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
-	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
-func (n *Node) schedulerReports() map[scheduler.Topic]scheduler.Report {
-	if n.scheduler == nil {
-		return nil
-	}
-	return n.scheduler.Reports()
-}
-
-func (n *Node) longQueues() map[string]durablekeys.LongQueues {
-	if n.scheduler == nil {
-		return nil
-	}
-	return n.scheduler.LongQueues()
-}
-
-// scheduledDemand returns, by group, the keys whose work waits for a slot at their owners.
-func (n *Node) scheduledDemand() map[string]int {
-	byGroup := map[string]int{}
-	for topic, r := range n.schedulerReports() {
-		byGroup[topic.Group] += r.Demand
-	}
-	return byGroup
-}
-
-// troubledWork returns, by group, what `status` needs to know of the alarms and messages at this node.
-func (n *Node) troubledWork() (failing map[string]diagnosis.FailingAlarms, late map[string]time.Duration, messages map[string]diagnosis.Messages) {
-	failing, late, messages = map[string]diagnosis.FailingAlarms{}, map[string]time.Duration{}, map[string]diagnosis.Messages{}
-	for topic, r := range n.schedulerReports() {
-		if topic.Kind == durablekeys.KindAlarm && r.Failing > 0 {
-			failing[topic.Group] = failingAlarmsOf(r)
-		}
-		if topic.Kind == durablekeys.KindAlarm && r.Late > 0 {
-			late[topic.Group] = r.Late
-		}
-		if topic.Kind == durablekeys.KindMessage && (r.Failing > 0 || r.Delay > 0) {
-			messages[topic.Group] = messagesOf(r)
-		}
-	}
-	return failing, late, messages
-}
-
-func failingAlarmsOf(r scheduler.Report) diagnosis.FailingAlarms {
-	failing := diagnosis.FailingAlarms{Count: r.Failing, TimedOut: r.TimedOut, Moved: r.Moved}
-	for _, example := range r.Examples {
-		failing.Keys = append(failing.Keys, []byte(example.Key))
-		if failing.Since.IsZero() || example.Due.Before(failing.Since) {
-			failing.Since = example.Due
-		}
-	}
-	return failing
-}
-
-func messagesOf(r scheduler.Report) diagnosis.Messages {
-	m := diagnosis.Messages{Failing: r.Failing, Delay: r.Delay, IsAtLimit: r.Late > 0}
-	for _, f := range r.Examples {
-		m.Examples = append(m.Examples, diagnosis.FailingMessage{
-			From: []byte(f.Key), ToGroup: f.ToGroup, To: []byte(f.To), Due: f.Due, Failures: f.Count, Error: f.Error, NextTry: f.NextTry,
-		})
-	}
-	return m
-}
-
-// turnCollector exports the turns that a node runs, and the alarms and messages that it delivers.
-type turnCollector struct {
-	scheduler *scheduler.Scheduler
-	runner    *turns.Runner
+// Turns exports the turns that a node runs, and the alarms and messages that it delivers.
+type Turns struct {
+	Scheduler *scheduler.Scheduler
+	Runner    *turns.Runner
 }
 
 var (
@@ -105,11 +42,19 @@ var (
 		"For how long the oldest message has been due that this node has not delivered yet, leaving out those that fail.", []string{"group"}, nil)
 )
 
+var (
+	tasksRunning = prometheus.NewDesc("paceline_tasks_running", "Tasks of durable keys that this node is running.", []string{"group"}, nil)
+	tasksFailing = prometheus.NewDesc("paceline_tasks_failing",
+		"Tasks and results that keep failing at this node, or wait for a version that handles tasks, up to 1,000 of each kind.", []string{"group", "kind"}, nil)
+	tasksDelay = prometheus.NewDesc("paceline_tasks_delay_seconds",
+		"For how long the oldest task or result has been due that this node has not sent yet.", []string{"group", "kind"}, nil)
+)
+
 // parkableKinds leaves out tasks, which end with their last attempt.
 var parkableKinds = []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindResult, durablekeys.KindClose}
 
 // Describe implements [prometheus.Collector].
-func (turnCollector) Describe(out chan<- *prometheus.Desc) {
+func (Turns) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		turnsTotal, turnsWaiting, turnsDeferred, turnsParked, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
@@ -120,7 +65,7 @@ func (turnCollector) Describe(out chan<- *prometheus.Desc) {
 }
 
 // Collect implements [prometheus.Collector].
-func (c turnCollector) Collect(out chan<- prometheus.Metric) {
+func (c Turns) Collect(out chan<- prometheus.Metric) {
 	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 	}
@@ -128,12 +73,12 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 
-	for count, n := range c.runner.Counts() {
+	for count, n := range c.Runner.Counts() {
 		counter(turnsTotal, n, count.Group, count.Kind, count.Result)
 	}
 
 	waiting := map[string]int{}
-	for topic, r := range c.scheduler.Reports() {
+	for topic, r := range c.Scheduler.Reports() {
 		waiting[topic.Group] += r.Waiting
 		if slices.Contains(parkableKinds, topic.Kind) {
 			gauge(turnsParked, float64(r.Parked), topic.Group, topic.Kind)
@@ -165,7 +110,7 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 	for group, n := range waiting {
 		gauge(turnsWaiting, float64(n), group)
 	}
-	for group, n := range c.runner.Waiters() {
+	for group, n := range c.Runner.Waiters() {
 		gauge(turnsDeferred, float64(n), group)
 	}
 }

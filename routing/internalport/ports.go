@@ -1,4 +1,6 @@
-package node
+// Package internalport tells a node's instances where they reach internal services and durable keys, and has the proxy listen there.
+// Processes use the node's loopback address, and containers the gateway of their bridge.
+package internalport
 
 import (
 	"cmp"
@@ -6,16 +8,16 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -26,106 +28,90 @@ const (
 	bridgesEvery = 2 * time.Second
 )
 
-// internalProxy is the part of the proxy that serves internal services.
-type internalProxy interface {
-	remote.InternalListeners
-	remote.PortOpener
+// Proxy is the part of the proxy that serves internal services.
+type Proxy interface {
+	InternalPortOpen(addr netip.Addr, port int) bool
+	PortErrors() map[int]string
 	OpenBridge(addr netip.Addr, device string) error
 	CloseBridge(addr netip.Addr, device string)
 }
 
-// bridgeFinder is a driver whose instances reach the node at a bridge.
-type bridgeFinder interface {
+// Engine is a driver whose instances reach the node at a bridge.
+type Engine interface {
 	Bridge(ctx context.Context, networks []string) (docker.Bridge, error)
 }
 
-// internalPorts implements [agent.InternalPorts]. Processes reach internal services at the node's loopback address,
-// and containers at the gateway of their bridge.
+// Neighbors are the cluster's nodes on this machine. Only one of them can open a port at an address that they share.
+type Neighbors interface {
+	// Open returns the subset of ports that one of them has open at a gateway.
+	Open(ctx context.Context, gateway netip.Addr, ports []int) []int
+}
+
+// Config is what [Ports] is made of.
+type Config struct {
+	Node      string
+	State     func() *fsm.State
+	Loopback  netip.Addr
+	KeysPort  int
+	Proxy     Proxy
+	Engine    Engine // nil without --docker
+	Neighbors Neighbors
+	Log       *slog.Logger
+}
+
+// Ports implements [agent.InternalPorts].
 //
 // A bridge is opened for the first linked container on it, and stays open until its device or address is gone:
 // the containers of another node on this machine may depend on it.
-type internalPorts struct {
-	node     string
-	state    func() *fsm.State
-	loopback netip.Addr
-	keysPort int
-	proxy    internalProxy
-	engine   bridgeFinder // nil without --docker
-	shared   *remote.Bridges
-	log      *slog.Logger
+type Ports struct {
+	cfg Config
 
 	mu sync.Mutex
 	// open has the bridges that the proxy was given, each with the networks that it serves; see networksOf.
 	open map[docker.Bridge]map[string]bool
 }
 
-func (n *Node) newInternalPorts() error {
-	if n.proxy == nil {
-		return nil
-	}
+// New returns the internal ports of a node.
+func New(cfg Config) *Ports { return &Ports{cfg: cfg, open: map[docker.Bridge]map[string]bool{}} }
 
-	loopback, err := netip.ParseAddr(n.cfg.InternalAddr)
-	if err != nil {
-		return err
-	}
-
-	n.internal = &internalPorts{
-		node: n.cfg.Name, state: n.cluster.State, loopback: loopback.Unmap(), keysPort: n.cfg.KeysPort, proxy: n.proxy, log: n.log,
-		shared: remote.NewBridges(n.cluster, remote.NetworkStackID()), open: map[docker.Bridge]map[string]bool{},
-	}
-	for _, d := range n.drivers {
-		if engine, ok := d.(bridgeFinder); ok {
-			n.internal.engine = engine
+// OfServices returns the ports of all internal services.
+func OfServices(s *fsm.State) map[int]bool {
+	ports := map[int]bool{}
+	for _, g := range s.Groups.All() {
+		if g.Service.IsInternal() {
+			ports[g.Service.Internal.Port] = true
 		}
 	}
-
-	n.internal.shared.Serve(n.proxy)
-	return nil
-}
-
-// agentInternalPorts avoids an interface that holds a nil pointer.
-func (n *Node) agentInternalPorts() agent.InternalPorts {
-	if n.internal == nil {
-		return n.env.InternalPorts
-	}
-	return n.internal
-}
-
-// portOpener reports the ports that clients cannot reach at this node; nil without a proxy.
-func (n *Node) portOpener() remote.PortOpener {
-	if n.internal == nil {
-		return nil
-	}
-	return n.internal
+	return ports
 }
 
 // networksOf returns a key for the networks of a template's containers.
 func networksOf(t *fsm.Template) string { return strings.Join(t.SecurityGroups, ",") }
 
 // Host implements [agent.InternalPorts]. For containers it opens their bridge.
-func (p *internalPorts) Host(ctx context.Context, t *fsm.Template) (string, error) {
+func (p *Ports) Host(ctx context.Context, t *fsm.Template) (string, error) {
 	if t.Driver != fsm.DriverDocker {
-		return p.loopback.String(), nil
+		return p.cfg.Loopback.String(), nil
 	}
-	if p.engine == nil {
-		return "", fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not available on node %s", p.node)
+	if p.cfg.Engine == nil {
+		return "", fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not available on node %s", p.cfg.Node)
 	}
 
-	b, err := p.engine.Bridge(ctx, t.SecurityGroups)
+	b, err := p.cfg.Engine.Bridge(ctx, t.SecurityGroups)
 	if err != nil {
 		return "", err
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	err = p.proxy.OpenBridge(b.Gateway, b.Device)
+	err = p.cfg.Proxy.OpenBridge(b.Gateway, b.Device)
 	if err != nil {
 		return "", err
 	}
 
 	if p.open[b] == nil {
 		p.open[b] = map[string]bool{}
-		p.log.Info("opened internal services to containers", "bridge", b.Device, "address", b.Gateway)
+		p.cfg.Log.Info("opened internal services to containers", "bridge", b.Device, "address", b.Gateway)
 	}
 	p.open[b][networksOf(t)] = true
 	return b.Gateway.String(), nil
@@ -133,40 +119,49 @@ func (p *internalPorts) Host(ctx context.Context, t *fsm.Template) (string, erro
 
 // Check implements [agent.InternalPorts]. The listener of another node of this cluster on this machine counts too,
 // but not for durable keys: that node may be behind, and still have the port open for a service.
-func (p *internalPorts) Check(ctx context.Context, host string, port int) error {
+func (p *Ports) Check(ctx context.Context, host string, port int) error {
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
 		return err
 	}
 
-	if p.proxy.InternalPortOpen(addr, port) {
+	if p.cfg.Proxy.InternalPortOpen(addr, port) {
 		return nil
 	}
 
-	problem := p.proxy.PortErrors()[port]
-	isForKeys := port == p.keysPort && !remote.InternalPorts(p.state())[port]
-	if problem != "" && !isForKeys && slices.Contains(p.shared.Open(ctx, addr, []int{port}), port) {
+	problem := p.cfg.Proxy.PortErrors()[port]
+	isForKeys := port == p.cfg.KeysPort && !OfServices(p.cfg.State())[port]
+	if problem != "" && !isForKeys && slices.Contains(p.cfg.Neighbors.Open(ctx, addr, []int{port}), port) {
 		return nil
 	}
 	return errors.New(cmp.Or(problem, "the proxy has not opened it"))
 }
 
-// PortErrors implements [remote.PortOpener]. It leaves out an internal port that is open on loopback, and that
+// Address returns where the node's processes reach an internal port, or "" if that is not open.
+func (p *Ports) Address(ctx context.Context, port int) string {
+	host := p.cfg.Loopback.String()
+	if p.Check(ctx, host, port) != nil {
+		return ""
+	}
+	return net.JoinHostPort(host, strconv.Itoa(port))
+}
+
+// PortErrors returns the ports that clients cannot reach, each with the reason. It leaves out an internal port that is open on loopback, and that
 // some node of this cluster has open on each bridge.
-func (p *internalPorts) PortErrors() map[int]string {
-	problems := p.proxy.PortErrors()
+func (p *Ports) PortErrors() map[int]string {
+	problems := p.cfg.Proxy.PortErrors()
 
 	var served []int
 	for port := range problems {
-		if p.proxy.InternalPortOpen(p.loopback, port) {
+		if p.cfg.Proxy.InternalPortOpen(p.cfg.Loopback, port) {
 			served = append(served, port)
 		}
 	}
 
 	for _, b := range p.bridges() {
-		isMissing := func(port int) bool { return !p.proxy.InternalPortOpen(b.Gateway, port) }
+		isMissing := func(port int) bool { return !p.cfg.Proxy.InternalPortOpen(b.Gateway, port) }
 		if slices.ContainsFunc(served, isMissing) {
-			shared := p.shared.Open(context.Background(), b.Gateway, served)
+			shared := p.cfg.Neighbors.Open(context.Background(), b.Gateway, served)
 			served = slices.DeleteFunc(served, func(port int) bool { return isMissing(port) && !slices.Contains(shared, port) })
 		}
 	}
@@ -177,16 +172,16 @@ func (p *internalPorts) PortErrors() map[int]string {
 	return problems
 }
 
-func (p *internalPorts) bridges() []docker.Bridge {
+func (p *Ports) bridges() []docker.Bridge {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Collect(maps.Keys(p.open))
 }
 
-// run keeps the bridges of this node's linked containers open, through restarts of the node and of the engine.
+// Run keeps the bridges of this node's linked containers open, through restarts of the node and of the engine.
 // It follows the state, not the agent, which does nothing without a quorum.
-func (p *internalPorts) run(ctx context.Context) {
-	if p.engine == nil {
+func (p *Ports) Run(ctx context.Context) {
+	if p.cfg.Engine == nil {
 		return
 	}
 
@@ -203,13 +198,13 @@ func (p *internalPorts) run(ctx context.Context) {
 }
 
 // closeRemoved closes the bridges that the machine no longer has.
-func (p *internalPorts) closeRemoved() {
+func (p *Ports) closeRemoved() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for b := range p.open {
 		if !b.Exists() {
-			p.proxy.CloseBridge(b.Gateway, b.Device)
+			p.cfg.Proxy.CloseBridge(b.Gateway, b.Device)
 			delete(p.open, b)
 		}
 	}
@@ -217,9 +212,9 @@ func (p *internalPorts) closeRemoved() {
 
 // openMissing opens the bridges that linked containers lack. It returns the failures by networks, and
 // logs those that differ from the last pass's.
-func (p *internalPorts) openMissing(ctx context.Context, before map[string]string) map[string]string {
+func (p *Ports) openMissing(ctx context.Context, before map[string]string) map[string]string {
 	failures := map[string]string{}
-	for networks, t := range linkedContainers(p.state(), p.node) {
+	for networks, t := range linkedContainers(p.cfg.State(), p.cfg.Node) {
 		if p.serves(networks) {
 			continue
 		}
@@ -231,13 +226,13 @@ func (p *internalPorts) openMissing(ctx context.Context, before map[string]strin
 
 		failures[networks] = err.Error()
 		if before[networks] != err.Error() {
-			p.log.Warn("containers cannot reach their links or durable keys; will retry", "template", t.Name, "error", err)
+			p.cfg.Log.Warn("containers cannot reach their links or durable keys; will retry", "template", t.Name, "error", err)
 		}
 	}
 	return failures
 }
 
-func (p *internalPorts) serves(networks string) bool {
+func (p *Ports) serves(networks string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

@@ -1,16 +1,16 @@
-package node_test
+package nodereport_test
 
 import (
 	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
 func TestVersionProblemsAreProblemsOfGroups(t *testing.T) {
-	for code := range node.VersionProblems {
+	for code := range nodereport.VersionProblems {
 		isRule := func(r diagnosis.Rule) bool {
 			return r.Code == code && r.Kind == client.ProblemGroup
 		}

@@ -1,10 +1,11 @@
-package node
+package nodereport
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,25 +22,25 @@ import (
 // finds it follows a crash. It holds the times of the recent crashes.
 const fileRunning = "running"
 
-// instability counts a node's faults that come and go. Its times are those of the machine.
-type instability struct {
+// Instability counts a node's faults that come and go. Its times are those of the machine.
+type Instability struct {
 	mu     sync.Mutex
 	counts diagnosis.Instability
 }
 
-func (i *instability) update(change func(*diagnosis.Instability)) {
+func (i *Instability) update(change func(*diagnosis.Instability)) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	change(&i.counts)
 }
 
-// noteDropout is the cluster's OnDropout.
-func (i *instability) noteDropout(follower string, incarnation uint64) {
+// NoteDropout counts a follower that has dropped out while this node led.
+func (i *Instability) NoteDropout(follower string, incarnation uint64) {
 	i.update(func(s *diagnosis.Instability) { s.NoteDropout(follower, incarnation, time.Now()) })
 }
 
-// timing returns a probe of the disk that also records how long its write took.
-func (i *instability) timing(probe func(dir string) (conditions.Space, error)) func(dir string) (conditions.Space, error) {
+// Timing returns a probe of the disk that also records how long its write took.
+func (i *Instability) Timing(probe func(dir string) (conditions.Space, error)) func(dir string) (conditions.Space, error) {
 	return func(dir string) (conditions.Space, error) {
 		space, err := probe(dir)
 		i.update(func(s *diagnosis.Instability) { s.NoteWrite(space.WriteTime, time.Now()) })
@@ -47,40 +48,33 @@ func (i *instability) timing(probe func(dir string) (conditions.Space, error)) f
 	}
 }
 
-// reportInstability returns the counts in cluster time.
-func (n *Node) reportInstability() diagnosis.Instability {
-	i := &n.diagnostics.instability
-	clusterTime := n.cluster.Now()
-
+// Counts returns the counts in cluster time.
+func (i *Instability) Counts(clusterTime time.Time) diagnosis.Instability {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	now := time.Now()
 	return i.counts.In(func(t time.Time) time.Time { return clusterTime.Add(t.Sub(now)) }, now)
 }
 
-// noteProtocols records by which protocols other nodes were heard in the last step.
-func (n *Node) noteProtocols(in diagnosis.Input) {
+// NoteProtocols records by which protocols other nodes were heard in the last step.
+func (i *Instability) NoteProtocols(in diagnosis.Input, byUDP bool) {
 	isHeard := func(m client.Member) bool {
 		return m.Name != in.Node && m.LastContactMs >= 0 && m.LastContactMs < diagnosis.Step.Milliseconds()
 	}
 	follows := in.Cluster.Leader != "" && in.Cluster.Leader != in.Node && in.Age < diagnosis.Step
 	byTCP := follows || slices.ContainsFunc(in.Cluster.Members, isHeard)
-	byUDP := n.cluster.HeardUDPWithin(diagnosis.Step)
 
-	n.diagnostics.instability.update(func(s *diagnosis.Instability) { s.NoteStep(byTCP, byUDP, time.Now()) })
+	i.update(func(s *diagnosis.Instability) { s.NoteStep(byTCP, byUDP, time.Now()) })
 }
 
-// noteStart counts a crash if the last process did not shut down gracefully. A node also runs without that record.
-func (n *Node) noteStart() {
-	if n.env.Storage != nil {
-		return
-	}
-
-	crashes, err := markRunning(n.cfg.DataDir, time.Now())
+// NoteStart counts a crash if the last process of a data directory did not shut down gracefully.
+// A node also runs without that record.
+func (i *Instability) NoteStart(dir string, log *slog.Logger) {
+	crashes, err := markRunning(dir, time.Now())
 	if err != nil {
-		n.log.Warn("cannot record the start; status may not report crashes of this node", "err", err)
+		log.Warn("cannot record the start; status may not report crashes of this node", "err", err)
 	}
-	n.diagnostics.instability.update(func(s *diagnosis.Instability) { s.Crashes = crashes })
+	i.update(func(s *diagnosis.Instability) { s.Crashes = crashes })
 }
 
 // markRunning writes [fileRunning], and returns the crashes that have led up to this start.
@@ -102,18 +96,17 @@ func markRunning(dir string, now time.Time) (diagnosis.Recurrence, error) {
 	return counts.Crashes, durable.WriteFile(path, raw)
 }
 
-// noteShutdown keeps the next start from counting a crash. It does not wait long for a disk that hangs.
-func (n *Node) noteShutdown() {
-	if n.env.Storage != nil {
-		return
-	}
+// removeTimeout bounds the wait for a disk that hangs.
+const removeTimeout = time.Second
 
-	ctx, removed := context.WithTimeout(context.Background(), announceTimeout)
+// NoteShutdown keeps the next start from counting a crash.
+func NoteShutdown(dir string, log *slog.Logger) {
+	ctx, removed := context.WithTimeout(context.Background(), removeTimeout)
 	go func() {
 		defer removed()
-		err := os.Remove(filepath.Join(n.cfg.DataDir, fileRunning))
+		err := os.Remove(filepath.Join(dir, fileRunning))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			n.log.Warn("cannot record the shutdown; the next start will count it as a crash", "err", err)
+			log.Warn("cannot record the shutdown; the next start will count it as a crash", "err", err)
 		}
 	}()
 	<-ctx.Done()

@@ -1,97 +1,14 @@
-package node
+// Package storemetrics exports the memory, the disk space and the faults of a node's store, and the sizes of its keyspaces.
+package storemetrics
 
 import (
-	"context"
-	"fmt"
-
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pacelinehq/paceline/cmd/node/memlimit"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/keyvalue/store"
-	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
-// storeLimits returns the store's memory limit, and how far that may rise for data from before an upgrade.
-func (n *Node) storeLimits() (limit, maxInherited int64) {
-	limit = n.cfg.StoreMemoryMiB << 20
-	if n.env.Storage != nil { // it does not run on this machine
-		return limit, 0
-	}
-
-	machine := memlimit.Detect()
-	if limit == 0 {
-		return machine.StoreLimit(), machine.MaxStoreLimit()
-	}
-
-	if limit > machine.MaxStoreLimit() {
-		n.log.Warn("--store-memory is too high for the memory that this process may use; the node may run out of memory before writes are refused",
-			"limitBytes", limit, "safeBytes", machine.MaxStoreLimit())
-	}
-	return limit, 0
-}
-
-// checkMemory finds the conditions of the store's memory. Keys that may be evicted do not count: a cache is meant to be full.
-func (n *Node) checkMemory(context.Context) []fsm.NodeCondition {
-	own, _ := n.store.LocalUsage()
-	kept := own.Bytes - own.Evictable
-
-	switch {
-	case own.Limit == 0:
-		return nil
-	case kept >= own.Limit:
-		return []fsm.NodeCondition{{Type: fsm.ConditionMemoryFull, Message: fmt.Sprintf("the limit is %d MiB", own.Limit>>20)}}
-	case kept*100 >= own.Limit*store.WarnPercent:
-		return []fsm.NodeCondition{{Type: fsm.ConditionMemoryLow, Message: fmt.Sprintf("over %d %% of %d MiB are used", store.WarnPercent, own.Limit>>20)}}
-	}
-	return nil
-}
-
-// keyMemory returns what each keyspace takes, in one copy and on each node. It leaves out the keys that may be evicted.
-func (n *Node) keyMemory() (byKeyspace map[string]int64, byNode map[string]diagnosis.KeyMemory) {
-	if n.store == nil {
-		return nil, nil
-	}
-
-	byKeyspace, byNode = map[string]int64{}, map[string]diagnosis.KeyMemory{}
-	for name, u := range n.store.RecentUsage() {
-		byKeyspace[name] = u.Bytes - u.Evictable
-		keptShare := float64(byKeyspace[name]) / float64(max(1, u.Bytes))
-
-		for _, node := range u.Nodes {
-			if _, has := byNode[node.Node]; !has {
-				byNode[node.Node] = diagnosis.KeyMemory{Limit: node.Limit, ByKeyspace: map[string]int64{}}
-			}
-			byNode[node.Node].ByKeyspace[name] = int64(float64(u.Held[node.Node]) * keptShare)
-		}
-	}
-	return byKeyspace, byNode
-}
-
-// keyDisks returns what the keyspaces take on each node's disk.
-func (n *Node) keyDisks() map[string]diagnosis.KeyDisk {
-	if n.store == nil {
-		return nil
-	}
-
-	disks := map[string]diagnosis.KeyDisk{}
-	for name, u := range n.store.RecentUsage() {
-		for _, node := range u.Nodes {
-			disk, has := disks[node.Node]
-			if !has {
-				disk = diagnosis.KeyDisk{Bytes: node.DiskBytes, Limit: node.DiskLimit, ByKeyspace: map[string]int64{}}
-			}
-
-			disk.ByKeyspace[name] = u.HeldOnDisk[node.Node]
-			disk.HasLargeValues = disk.HasLargeValues || (u.DiskOnly > 0 && u.HeldOnDisk[node.Node] > 0)
-			disks[node.Node] = disk
-		}
-	}
-	return disks
-}
-
-// storeCollector exports the memory and the disk space of a node's store.
-type storeCollector struct{ store *store.Store }
+// Collector exports the memory and the disk space of a node's store.
+type Collector struct{ Store *store.Store }
 
 var (
 	storeBytes      = prometheus.NewDesc("paceline_store_memory_bytes", "Memory that all replicas on this node take, with tombstones and without overdue receipts.", nil, nil)
@@ -113,7 +30,7 @@ var (
 )
 
 // Describe implements [prometheus.Collector].
-func (storeCollector) Describe(out chan<- *prometheus.Desc) {
+func (Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		storeBytes, storeTombstones, storeOverdue, storeLimit, storeDisk, storeDiskLimit, storeFaults,
 		keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceDiskOnly, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
@@ -123,19 +40,19 @@ func (storeCollector) Describe(out chan<- *prometheus.Desc) {
 }
 
 // Collect implements [prometheus.Collector].
-func (c storeCollector) Collect(out chan<- prometheus.Metric) {
+func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value int64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
 
-	own, keyspaces := c.store.LocalUsage()
+	own, keyspaces := c.Store.LocalUsage()
 	gauge(storeBytes, own.Bytes)
 	gauge(storeTombstones, own.Tombstones)
 	gauge(storeOverdue, own.Overdue)
 	gauge(storeLimit, own.Limit)
 	gauge(storeDisk, own.DiskBytes)
 	gauge(storeDiskLimit, own.DiskLimit)
-	for kind, total := range c.store.FaultTotals() {
+	for kind, total := range c.Store.FaultTotals() {
 		out <- prometheus.MustNewConstMetric(storeFaults, prometheus.CounterValue, float64(total), string(kind))
 	}
 

@@ -1,9 +1,10 @@
-package node_test
+package internalport_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -12,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pacelinehq/paceline/cmd/node"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/routing/internalport"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -105,6 +106,14 @@ func newLinkedCluster() *linkedCluster {
 	return c
 }
 
+// newPorts returns the internal ports of a node on the machine "here". Its port for durable keys is dbPort.
+func newPorts(node string, c *linkedCluster, h *bridgeHost) *internalport.Ports {
+	return internalport.New(internalport.Config{
+		Node: node, State: c.State, Loopback: internalLoopback, KeysPort: dbPort, Proxy: h, Engine: h,
+		Neighbors: remote.NewBridges(c, "here"), Log: slog.New(slog.DiscardHandler),
+	})
+}
+
 func TestBridgesFollowTheContainersOfANode(t *testing.T) {
 	if !liveBridge.Exists() {
 		t.Skip("needs the device lo")
@@ -113,8 +122,8 @@ func TestBridgesFollowTheContainersOfANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLinkedCluster()
 		h, other := &bridgeHost{bridges: map[netip.Addr]string{}}, &bridgeHost{bridge: liveBridge, bridges: map[netip.Addr]string{}}
-		go node.NewInternalPorts("n1", c, internalLoopback, h, h).Run(t.Context())
-		go node.NewInternalPorts("n2", c, internalLoopback, other, other).Run(t.Context())
+		go newPorts("n1", c, h).Run(t.Context())
+		go newPorts("n2", c, other).Run(t.Context())
 
 		after := func(what string, b docker.Bridge, want ...string) (asked int) {
 			t.Helper()
@@ -170,7 +179,7 @@ func TestAPortOnASharedBridge(t *testing.T) {
 		remote.NewBridges(cluster, c.machine).Serve(sibling)
 
 		h := &bridgeHost{bridge: liveBridge, bridges: map[netip.Addr]string{}, taken: c.taken}
-		ports := node.NewInternalPorts("n1", cluster, internalLoopback, h, h)
+		ports := newPorts("n1", cluster, h)
 
 		var problems error
 		for template, want := range map[*fsm.Template]netip.Addr{inContainer: liveBridge.Gateway, {Driver: "process"}: internalLoopback} {
@@ -198,10 +207,42 @@ func TestANeighborsListenerIsNoPortForDurableKeys(t *testing.T) {
 	for cluster, wantOpen := range map[*linkedCluster]bool{newLinkedCluster(): true, withoutService: false} {
 		remote.NewBridges(cluster, "here").Serve(&bridgeHost{})
 		h := &bridgeHost{taken: internalLoopback}
-		ports := node.NewInternalPorts("n1", cluster, internalLoopback, h, h)
-		ports.SetKeysPort(dbPort)
+		ports := newPorts("n1", cluster, h)
 		if err := ports.Check(t.Context(), internalLoopback.String(), dbPort); (err == nil) != wantOpen {
 			t.Errorf("want open %v, got %v", wantOpen, err)
 		}
 	}
+}
+
+// The caller closes the inherited sockets when AwaitBridges returns.
+func TestInheritedSocketsStayOpenForContainersWithDurableKeys(t *testing.T) {
+	durable := func(host string) *fsm.Service {
+		return &fsm.Service{Hosts: []string{host}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		c := newLinkedCluster()
+		c.Node(fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process", fsm.DriverDocker}})
+		c.Group("lots", durable("lots.test"))
+		c.Run("lots", "lots-1", "n1", fsmtest.Address, fsm.Healthy)
+		c.AddContainers(fsm.Group{Name: "rooms", Service: durable("rooms.test")})
+		c.Run("rooms", "rooms-1", "n2", fsmtest.Address, fsm.Healthy)
+
+		for _, row := range []struct {
+			name, node string
+			bridge     docker.Bridge
+			waits      bool
+		}{
+			{"a linked container, and a process with durable keys", "n1", docker.Bridge{}, false},
+			{"a container with durable keys", "n2", docker.Bridge{}, true},
+			{"its bridge opens", "n2", liveBridge, false},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			newPorts(row.node, c, &bridgeHost{bridge: row.bridge, bridges: map[netip.Addr]string{}}).AwaitBridges(ctx, time.Minute)
+			if waited := ctx.Err() != nil; waited != row.waits {
+				t.Errorf("%s: waited for an hour: %t", row.name, waited)
+			}
+			cancel()
+		}
+	})
 }
