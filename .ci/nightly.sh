@@ -14,22 +14,28 @@ readonly HISTORIES=CommittedEntriesMatch ROLLOUTS='RandomRollouts|RandomWatches'
 
 # nightly_parts is the table of the parts. It calls its argument for each row with:
 #   the part's name, its number of slices, what to install for it (see install_for), what it covers, and its command.
+# What CI leaves to the nightly tier comes first. Run such a part when you change one of the paths that it names.
 # The command finds its name in PART and its slice in SLICE.
 nightly_parts() {
   local row=$1
+  $row race 1 race 'any package with goroutines, above all cluster, keyvalue/store, routing/proxy and durablekeys/turns: the race detector' race_all
+  $row upgrades 1 e2e 'fsm, cluster, cmd/node and what nodes store or send each other: the binaries of releases, beside and before this one' all_upgrades
+  $row apps 1 apps "routing, backup, volumes, keyvalue/resp, httpapi's OpenAPI document, examples and e2e/{apps,redis,openapi}: other people's programs" test_apps
+  $row browser 1 browser 'httpapi/ui, httpapi/signin and e2e/browser: the web UI in Chromium' step browser test_module e2e/browser
+  $row modules 1 - 'routing/xds, cmd/paceline-xds and bench: their tests; staticcheck in all modules beside the main one' test_side_modules
+
   $row packages 1 e2e 'the long forms of the in-process packages' long_packages
   $row rollouts 1 - 'the planner in random rollouts and watches' part make test-packages PKGS=./scaling ARGS="-run '^Test($ROLLOUTS)'"
   $row histories 1 - "cluster's logs through 500 histories of partitions, snapshots and elections" part make test-packages PKGS=./cluster ARGS="-run '^Test$HISTORIES'"
   $row fleets 2 - 'the planner on 80,000 random fleets that lack capacity' full_fleets
   $row mutations 1 - 'the rules of the planners, of replication and of backups' part make mutations
   $row models 2 - 'a million random walks each through sharding/replica and sharding/multi' model_walks
-  $row race 1 race 'the ci tier of all in-process packages, under the race detector' race_all
   $row race-long 1 race 'the long forms of cluster, the CLI, audit and backup, under the race detector' race_long
   $row race-sim 2 race '50 seeds of the simulation, under the race detector' race_simulation
   $row fuzz 26 - 'the readers of untrusted input, with ten million inputs each' fuzz_slice
   $row platforms 1 - 'all packages, built for Windows and vetted for macOS' other_platforms
 
-  $row sim 1 - "the simulation's own checks, by planted bugs; gossip, outages and monitoring/diagnosis" other_simulations
+  $row sim 1 - "the simulation's own checks, by planted bugs; gossip, outages and the diagnosis" other_simulations
   $row sim-seeds 12 - 'cluster, fsm, scaling and sharding under random faults' part simulate_slice 168 "$SIM_SEEDS"
   $row sim-deploys 8 - 'rollouts, sets and volumes through leader losses' part simulate_slice 252 "$SIM_DEPLOYS"
   $row sim-reshards 8 - 'reshards in keyvalue/store' part simulate_slice 252 "$SIM_RESHARDS"
@@ -56,14 +62,11 @@ nightly_parts() {
   $row listeners 1 e2e-all "200 WebSockets and event streams under all faults, the chat starters, and a task's progress" part e2e "$LISTENERS"
   $row on-disk 1 e2e '2.5 GiB of durable keys on nodes of 256 MiB: a kill, a join, a reshard, an export and a restore' part e2e "$ON_DISK"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
-  $row upgrades 1 e2e 'upgrades from every release and in place, and the examples of the latest release' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
   $row events 1 strace 'the diagnosis of 44 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
   $row systems 1 systems 'systemd, the packages and Ansible' part e2e "$SYSTEMS"
-  $row browser 1 browser 'every page of the web UI, on a wide screen and by the Tab key' stage_browser
 
-  $row apps 1 apps "routing, certificates, backups and the Redis port, with other people's programs" test_apps "$RESTORES|$PATRONI|$SENTINEL|$GALERA|$COMPOSE_FILES|$SHOP"
   $row compose-files 1 e2e 'three products under Docker Compose and under Paceline, and docs/three-machines.md' part apps "$COMPOSE_FILES"
   $row shop 1 e2e 'volumes and backups, with a shop on PostgreSQL' part apps "$SHOP"
   $row restores 1 e2e 'a fault at each step of loading a dump into a running instance' part apps "$RESTORES/dump"
@@ -113,6 +116,34 @@ model_walks() {
 race_all() {
   part make race TIER=ci
   step race-xds test_module routing/xds -race
+}
+
+test_apps() {
+  if e2e/apps/install.sh; then
+    step apps make test-apps ARGS="-skip '^Test($RESTORES|$PATRONI|$SENTINEL|$GALERA|$COMPOSE_FILES|$SHOP)'"
+  else
+    skip apps "needs the programs of e2e/apps/install.sh"
+  fi
+  step redis-clients test_module e2e/redis
+  step generated-client test_module e2e/openapi
+}
+
+test_traces() { step traces test_module e2e/otel; }
+
+test_side_modules() {
+  step xds test_module routing/xds
+  step xds-program test_module cmd/paceline-xds
+  step bench test_module bench
+  step staticcheck-modules in_each_module check_module
+}
+
+# check_module verifies a module's downloads. It builds a module beside the main one, and runs staticcheck there.
+check_module() {
+  GOWORK=off go mod verify
+  if has_side_code; then
+    go build -tags "$TAGS" -o /dev/null ./...
+    "$(lint_tool staticcheck)" -tags "$TAGS" ./...
+  fi
 }
 
 # Seed 8 has found a bug under the race detector.

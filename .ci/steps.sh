@@ -21,6 +21,15 @@ apt_install() {
   DEBIAN_FRONTEND=noninteractive timeout 600 apt-get install -qq --no-remove --no-install-recommends "$@"
 }
 
+# yield_cpu lets this shell and its children run only while no other process wants a core.
+yield_cpu() {
+  if has chrt; then
+    chrt --idle --pid 0 $$
+  else
+    renice -n 19 -p $$ >/dev/null
+  fi
+}
+
 record() { printf '%-5s %s %s\n' "$@" | tee -a "$RESULTS"; }
 
 skip() { record skip "$1" "($2)"; }
@@ -168,6 +177,13 @@ finish() {
   exit 0
 }
 
+install_all() {
+  local stage
+  for stage; do
+    install_for "$stage" >>"$LOGS/install.log" 2>&1 || echo "note: not all that $stage needs could be installed; see $LOGS/install.log"
+  done
+}
+
 main() {
   # Steps are in process groups of their own, which a Ctrl-C does not reach.
   trap 'kill $(jobs -p) 2>/dev/null; exit 130' HUP INT TERM
@@ -196,19 +212,20 @@ main() {
   unset PACELINE_BIN
   rm -rf "$LOGS"
   mkdir -p "$LOGS"
+  : >"$RESULTS"
   go version
 
-  if [[ $1 == check ]]; then
-    run_round check
+  install_all "$@" &
+  local installer=$!
+  if [[ $1 == build ]]; then
+    run_round build
     shift
-    if has_failed; then
-      finish
-    fi
+  fi
+  wait "$installer"
+  if has_failed; then
+    finish
   fi
 
-  for stage; do
-    install_for "$stage" >>"$LOGS/install.log" 2>&1 || echo "note: not all that $stage needs could be installed; see $LOGS/install.log"
-  done
   run_stages "$@"
   check_programs
   finish

@@ -22,7 +22,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: .ci/run check test
+      - run: make check
       - id: parts
         shell: bash # with pipefail
         run: .ci/run --parts | jq -Rnr '"nightly=\([inputs])"' >>"$GITHUB_OUTPUT"
@@ -42,7 +42,7 @@ jobs:
         stages: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && needs.check.outputs.nightly
-          || '["packages race", "lint sim", "e2e", "apps browser"]') }}
+          || '["build test", "e2e", "lint"]') }}
     steps:
       - uses: actions/checkout@v6
         with:

@@ -12,9 +12,10 @@ import (
 
 // The files whose commands run the tests.
 const (
-	makefile   = "Makefile"
-	benchmarks = "bench/benchmarks.mk"
-	ciScript   = ".ci/run"
+	makefile      = "Makefile"
+	benchmarks    = "bench/benchmarks.mk"
+	ciScript      = ".ci/run"
+	nightlyScript = ".ci/nightly.sh"
 )
 
 const (
@@ -37,8 +38,9 @@ func checkTestTiers(c *checker, p *Package) {
 	}
 
 	module := c.moduleOf(p.Dir)
-	if module != "." && !c.mentions(ciScript, "test_module "+module) {
-		c.report(tests[0], tests[0].AST.Name.Pos(), "%s does not test the module %s", ciScript, module)
+	isTested := module == "." || c.mentions(ciScript, "test_module "+module) || c.mentions(nightlyScript, "test_module "+module)
+	if !isTested {
+		c.report(tests[0], tests[0].AST.Name.Pos(), "neither %s nor %s tests the module %s", ciScript, nightlyScript, module)
 	}
 
 	switches := switchesOf(tests)
