@@ -22,13 +22,12 @@ type offsetRecorder struct {
 // an active record, because followers slow their time down only with the entries that they apply.
 func (r offsetRecorder) run(ctx context.Context, _ uint64) error {
 	for async.Sleep(ctx, offsetEvery) {
-		s := r.replica.State()
 		ahead, isKnown := r.replica.ClockAhead()
-		if !isKnown || s.Level() < fsm.LevelProducts {
+		if !isKnown {
 			continue
 		}
 
-		recorded, now := clockoffset.In(s), r.replica.Now()
+		recorded, now := clockoffset.In(r.replica.State()), r.replica.Now()
 		revised := recorded.Revise(now, ahead)
 		if revised == recorded && !revised.IsActive(now) {
 			continue

@@ -70,13 +70,15 @@ func Open(cfg Config) (*Cluster, error) {
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
 		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run, c.consensus.awaitVoters,
-		c.members.health.run, c.admission.forgetDiscarded,
+		c.members.health.run, c.admission.forgetDiscarded, c.presence.watchMembers,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
 	}
-	c.WhileLeader("assign cluster ID", founding.nameCluster)
-	c.WhileLeader("manage membership", c.members.tend)
+	c.leadership.jobs = []leaderJob{ // the only tasks that do not wait for the feature level, because they raise it
+		{"assign cluster ID", founding.nameCluster},
+		{"manage membership", c.members.tend},
+	}
 	c.WhileLeader("record clock offset", offsetRecorder{p, c.writes}.run)
 	hurrying := c.consensus.pacer.hurrying
 	for method, h := range map[string]peer.Handler{
@@ -129,11 +131,16 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// start opens the stores and ports, meets the peers, and starts Raft.
+// start opens the stores and ports, meets the peers, and starts Raft. Opening may convert the log or set it aside,
+// so an old directory is opened only once no member of an older release was found.
 func (c *Cluster) start(ctx context.Context) error {
-	if err := c.consensus.files.open(); err != nil {
-		return err
+	isOld := c.presence.hasOldDirectory()
+	if !isOld {
+		if err := c.consensus.files.open(); err != nil {
+			return err
+		}
 	}
+
 	if err := c.keyring.beginClosing(); err != nil {
 		return err
 	}
@@ -142,6 +149,18 @@ func (c *Cluster) start(ctx context.Context) error {
 	}
 	if err := c.presence.meet(ctx); err != nil {
 		return err
+	}
+	if err := c.presence.awaitContact(ctx); err != nil {
+		return err
+	}
+	if err := c.presence.checkMembers(ctx); err != nil {
+		return err
+	}
+
+	if isOld {
+		if err := c.consensus.files.open(); err != nil {
+			return err
+		}
 	}
 	if err := c.consensus.files.chooseRole(func() uint64 { return c.admission.rememberedByOthers(ctx) }); err != nil {
 		return err

@@ -229,8 +229,8 @@ func (c Config) normalised() (Config, error) {
 	f.check(c.MaxVoters >= 1 && c.MaxVoters <= 9, "maxVoters", "must be between 1 and 9")
 	f.check(c.MaxVoters >= c.BootstrapExpect, "maxVoters", "must be at least bootstrapExpect")
 	f.check(c.DeadVoterGrace > 0, "deadVoterGrace", "must be positive")
-	canHold := c.HoldFeatureLevel >= fsm.LevelOperations && c.HoldFeatureLevel <= fsm.NewestLevel
-	f.check(c.HoldFeatureLevel == 0 || canHold, "holdFeatureLevel", "must be between %d and %d", fsm.LevelOperations, fsm.NewestLevel)
+	canHold := c.HoldFeatureLevel >= fsm.OldestLevel && c.HoldFeatureLevel <= fsm.NewestLevel
+	f.check(c.HoldFeatureLevel == 0 || canHold, "holdFeatureLevel", "must be between %d and %d", fsm.OldestLevel, fsm.NewestLevel)
 	f.check(slices.Contains([]string{"", LogStoreBolt, LogStoreWAL}, c.LogStore), "logStore", "must be boltdb or wal")
 	f.check(len(encodeMeta(c.self())) <= maxGossipMeta, "apiAddr", "is too long: the zone and addresses must fit in %d bytes of gossip metadata", maxGossipMeta)
 	f = append(f, c.Timing.problems()...)

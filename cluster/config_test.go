@@ -40,7 +40,7 @@ func TestConfigNamesEveryBadField(t *testing.T) {
 			c.PeerAddr, c.GossipAddr, c.AdvertisePeer, c.AdvertiseGossip = "0.0.0.0:1", "0.0.0.0:2", "10.0.0.9", "auto"
 		}, nil},
 		{"no ports", func(c *cluster.Config) { c.PeerAddr, c.Join = "127.0.0.1", []string{"x"} }, []string{"peerAddr", "join"}},
-		{"a hold that is too low", func(c *cluster.Config) { c.HoldFeatureLevel = fsm.LevelCanaries }, []string{"holdFeatureLevel"}},
+		{"a hold that is too low", func(c *cluster.Config) { c.HoldFeatureLevel = fsm.OldestLevel - 1 }, []string{"holdFeatureLevel"}},
 		{"a hold that is too high", func(c *cluster.Config) { c.HoldFeatureLevel = fsm.NewestLevel + 1 }, []string{"holdFeatureLevel"}},
 		{"too few voters", func(c *cluster.Config) { c.BootstrapExpect, c.MaxVoters, c.Join = 5, 3, []string{"127.0.0.1:1"} }, []string{"maxVoters"}},
 		{"timers that do not fit", func(c *cluster.Config) {

@@ -10,7 +10,7 @@ import (
 
 // HandleConsoles has serve take the console streams of other nodes; each call owns its stream. Call it before [Cluster.Start].
 func (c *Cluster) HandleConsoles(serve func(net.Conn)) {
-	c.peers.port.HandleStream(kindConsole, func(s *peer.Stream) { serve(s) })
+	c.peers.handleAtLevel(kindConsole, serve)
 }
 
 // DialConsole opens a console stream to another node.

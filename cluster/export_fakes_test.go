@@ -24,7 +24,7 @@ type Other struct {
 	Leader          string
 	SeesNoLeader    bool
 	Differs         bool // its digest is not that of this node
-	Old             bool // it is of the first release
+	Old             bool // it announces no feature level
 	Outside         bool
 	Asked           func() // runs at each request
 	serve           peer.Handler
@@ -322,6 +322,10 @@ func (f *Fake) servers() servers {
 	}
 	if f.now().NonVoter {
 		all[0].Suffrage = raft.Nonvoter
+	}
+	for i, s := range all {
+		addr, _ := f.p.dir.addr(string(s.ID))
+		all[i].Address = raft.ServerAddress(addr)
 	}
 	return all
 }

@@ -30,7 +30,7 @@ func NewCrowd(t *testing.T, nodes int) *Crowd {
 	p.self.on(started)
 	p.self.on(logComplete)
 
-	c := &Crowd{Pacer: NewPacer(t.Context(), nodes, p.replica.State()), others: map[string]*peer.Port{}}
+	c := &Crowd{Pacer: NewPacer(t.Context(), nodes), others: map[string]*peer.Port{}}
 	p.cfg.Network = crowdNetwork{others: c.others}
 	c.peers = newPeers(p, c, nil)
 	c.stream = newRaftStream(p, c, c.peers.port)

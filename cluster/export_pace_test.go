@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -25,7 +24,7 @@ type Pacer struct {
 	deposed atomic.Bool
 }
 
-func NewPacer(ctx context.Context, nodes int, s *fsm.State) *Pacer {
+func NewPacer(ctx context.Context, nodes int) *Pacer {
 	p := &Pacer{raftView: &raftState{}}
 	for n := range nodes {
 		server := raft.Server{ID: raft.ServerID(fmt.Sprint("n", n+1))}
@@ -35,8 +34,7 @@ func NewPacer(ctx context.Context, nodes int, s *fsm.State) *Pacer {
 		p.all = append(p.all, server)
 	}
 
-	node := &process{ctx: ctx, cfg: Config{Timing: LAN()}, replica: newReplica(newClock(nil), nil)}
-	node.replica.machine.Replace(s)
+	node := &process{ctx: ctx, cfg: Config{Timing: LAN()}}
 	p.pacer = &pacer{node: node, raft: p, arrived: func() (uint64, <-chan struct{}) {
 		coming := p.entries.Wait()
 		return p.newest.Load(), coming

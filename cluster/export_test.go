@@ -103,13 +103,6 @@ func GossipLog(log *slog.Logger) io.Writer { return &prefixWriter{log: log} }
 // RaftLog takes the lines that Raft logs.
 func RaftLog(log *slog.Logger) hclog.Logger { return &raftLogger{log: log, peers: &seldom{}} }
 
-// HideLevel keeps a node that has not started from saying its feature level, as
-// processes of the first release do.
-func (c *Cluster) HideLevel() { c.dir.setSelf(func(i *peerInfo) { i.Level = 0 }) }
-
-// RaiseLevel raises the feature level now, if every member knows a higher one.
-func (c *Cluster) RaiseLevel(ctx context.Context) { c.raiseLevel(ctx) }
-
 // Knows reports whether the node has heard of a process of a node.
 func (c *Cluster) Knows(name string, incarnation uint64) bool {
 	row, _ := c.dir.get(name)

@@ -179,7 +179,7 @@ func running(t testing.TB, n int, opts ...option) *fleet {
 }
 
 // settled waits until every running node is in the configuration and knows one
-// leader.
+// leader, which has the feature level that it needs.
 func (f *fleet) settled() *node {
 	f.t.Helper()
 	var leader *node
@@ -201,6 +201,9 @@ func (f *fleet) settled() *node {
 		}
 		if leader == nil {
 			return fmt.Errorf("the leader %s is not running", want)
+		}
+		if !leader.HasLevel() {
+			return fmt.Errorf("the leader %s is at level %d", want, leader.State().Level())
 		}
 		return nil
 	})

@@ -52,11 +52,17 @@ func newLeadership(p *process, r raftLeader, peers caller) *leadership {
 }
 
 // WhileLeader registers a task that runs each time this node becomes the leader,
-// after it has applied everything that earlier leaders committed. The context
-// ends with the leadership; term is for fencing. A task that fails or panics is
-// repeated with growing pauses. Register tasks before [Cluster.Start].
+// after it has applied everything that earlier leaders committed, and once
+// [Cluster.HasLevel] holds. The context ends with the leadership; term is for
+// fencing. A task that fails or panics is repeated with growing pauses. Register
+// tasks before [Cluster.Start].
 func (l *leadership) WhileLeader(name string, run func(ctx context.Context, term uint64) error) {
-	l.jobs = append(l.jobs, leaderJob{name, run})
+	l.jobs = append(l.jobs, leaderJob{name, func(ctx context.Context, term uint64) error {
+		if !l.replica.waitUntil(ctx, l.HasLevel) {
+			return nil
+		}
+		return run(ctx, term)
+	}})
 }
 
 // run starts and ends periods of leadership as Raft reports them, until ctx ends.

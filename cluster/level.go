@@ -3,24 +3,70 @@ package cluster
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
-	"time"
 
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// foundingTime is how long a cluster counts as new. It bounds the wait for a level that a silent member holds back.
-const foundingTime = time.Minute
+// HasLevel reports whether this node's state is at [fsm.OldestLevel] or above. Below it, a node must only replay its log,
+// elect a leader and raise the level. Once true, it stays true until the node stops.
+func (p *process) HasLevel() bool { return p.replica.State().Level() >= p.oldestLevel }
 
-// AwaitsFirstLevel reports whether the cluster is new, and its feature level is about to rise to the one that its members allow.
-func (c *Cluster) AwaitsFirstLevel() bool {
-	for _, info := range c.State().Clusters.All() {
-		isNew := info.FeatureLevel == fsm.LevelFirst && c.Now().Sub(info.CreatedAt) < foundingTime
-		allowed, _ := c.writes.allowedLevel()
-		return isNew && allowed > info.FeatureLevel
+// AwaitLevel waits for [Cluster.HasLevel]. If ctx ends or the node stops first, its error tells users why the node does not serve.
+func (p *process) AwaitLevel(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.ctx, cancel)()
+
+	if !p.replica.waitUntil(ctx, p.HasLevel) {
+		return p.errBelowLevel()
 	}
-	return true // it has no ID yet
+	return nil
+}
+
+// OnLevel calls start once the node has the level: before it returns if the node has it now, and otherwise in a goroutine.
+// After cancel has returned, start has finished or will never run. cancel may be called repeatedly, but not by start.
+func (p *process) OnLevel(start func()) (cancel func()) {
+	if p.HasLevel() {
+		start()
+		return func() {}
+	}
+
+	ctx, stop := context.WithCancel(p.ctx)
+	var waiting async.Group
+	waiting.Go(func() {
+		if p.replica.waitUntil(ctx, p.HasLevel) && ctx.Err() == nil {
+			start()
+		}
+	})
+	return func() {
+		stop()
+		waiting.Wait()
+	}
+}
+
+func (p *process) errBelowLevel() *fsm.Error {
+	level := p.replica.State().Level()
+	if level == 0 {
+		return fsm.Errorf(fsm.Unavailable, "node", p.cfg.Name, "does not serve yet: it has not joined a cluster").WithHint("see `paceline status`")
+	}
+	return fsm.Errorf(fsm.Unavailable, "node", p.cfg.Name, "does not serve yet: its state is at feature level %d, and this version needs %d", level, fsm.OldestLevel).
+		WithHint("the level rises once a quorum of the nodes runs this version; each node's --join must name a running node; "+
+			"if a member is gone for good and %s leads, remove that member; see `paceline status`", fsm.OldestRelease)
+}
+
+// handleAtLevel registers the handler of a kind of stream. Below the level, such streams are closed at once.
+func (p *peers) handleAtLevel(kind peer.Kind, serve func(net.Conn)) {
+	p.port.HandleStream(kind, func(s *peer.Stream) {
+		if !p.HasLevel() {
+			s.Discard()
+			return
+		}
+		serve(s)
+	})
 }
 
 // checkLevel passes a command through the gate of feature levels. This node may be behind, so

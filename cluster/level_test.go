@@ -12,47 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
-// TestFeatureLevel: a member that does not say its level, as those of the first
-// release, holds the cluster's level back until it runs a newer version.
-func TestFeatureLevel(t *testing.T) { virtual(t, testFeatureLevel) }
-
-func testFeatureLevel(t *testing.T) {
-	f := newFleet(t, 3)
-	old := f.nodes[2]
-	old.opened = (*cluster.Cluster).HideLevel
-	f.start(f.nodes...)
-	leader := f.settled()
-	f.eventually("the leader has heard of all members", func() error {
-		for _, n := range f.nodes {
-			if !leader.Knows(n.name, n.cfg.Incarnation) {
-				return fmt.Errorf("not of %s", n.name)
-			}
-		}
-		return nil
-	})
-	leader.RaiseLevel(within(t))
-	if level := leader.State().Level(); level != fsm.LevelFirst {
-		t.Fatalf("with a member that does not say its level, the cluster's is %d", level)
-	}
-	for _, n := range f.nodes {
-		_, err := n.Propose(within(t), fsm.RetryGroup{Group: "web"})
-		if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "RetryGroup needs level 2") {
-			t.Errorf("a command that a member does not know, at %s: %v", n.name, err)
-		}
-	}
-	f.kill(old)
-	old.opened = nil
-	f.start(old)
-	f.eventually("every node has the newest level", func() error {
-		for _, n := range f.nodes {
-			if level := n.State().Level(); level != fsm.NewestLevel {
-				return fmt.Errorf("%s has level %d", n.name, level)
-			}
-		}
-		return nil
-	})
-}
-
 // reachLevel waits until every node is at a feature level, and checks that the leader leaves it there.
 func (f *fleet) reachLevel(want int) {
 	f.t.Helper()
@@ -72,16 +31,16 @@ func TestOneMemberHoldsTheLevel(t *testing.T) { virtual(t, testOneMemberHoldsThe
 func testOneMemberHoldsTheLevel(t *testing.T) {
 	f := newFleet(t, 3)
 	holder := f.nodes[2]
-	holder.cfg.HoldFeatureLevel = fsm.LevelOperations
+	holder.cfg.HoldFeatureLevel = fsm.OldestLevel
 	f.start(f.nodes...)
 
 	// A new cluster begins at level 1, and a command of the held level waits for it.
 	if _, err := holder.Propose(within(t), fsm.AbortReshard{Keyspace: "missing"}); fsm.KindOf(err) != fsm.NotFound {
 		t.Errorf("a command of the held level: %v", err)
 	}
-	f.reachLevel(fsm.LevelOperations)
+	f.reachLevel(fsm.OldestLevel)
 	for _, m := range f.leader().Status().Members {
-		if holds := m.HeldFeatureLevel == fsm.LevelOperations; holds != (m.Name == holder.name) {
+		if holds := m.HeldFeatureLevel == fsm.OldestLevel; holds != (m.Name == holder.name) {
 			t.Errorf("%s holds level %d", m.Name, m.HeldFeatureLevel)
 		}
 	}
@@ -94,12 +53,11 @@ func testOneMemberHoldsTheLevel(t *testing.T) {
 
 func TestRefusalNamesTheHolder(t *testing.T) {
 	f := newFleet(t, 2)
-	f.nodes[0].cfg.HoldFeatureLevel = fsm.LevelOperations
-	f.nodes[1].opened = (*cluster.Cluster).HideLevel
+	f.nodes[0].cfg.HoldFeatureLevel = fsm.OldestLevel
 	f.start(f.nodes...)
 	f.settled()
 
-	_, err := f.nodes[0].Propose(within(t), fsm.RetryGroup{Group: "web"})
+	_, err := f.nodes[0].Propose(within(t), fsm.InitErasures{})
 	refusal, isRefused := errors.AsType[*fsm.Error](err)
 	if !isRefused || !strings.Contains(refusal.Hint, "restart n1 without --hold-feature-level") {
 		t.Errorf("got %#v", err)
@@ -110,7 +68,7 @@ func TestRefusalNamesTheHolder(t *testing.T) {
 func TestDeadHolderStaysAMember(t *testing.T) { virtual(t, testDeadHolderStaysAMember) }
 
 func testDeadHolderStaysAMember(t *testing.T) {
-	hold := func(c *cluster.Config) { c.HoldFeatureLevel = fsm.LevelOperations }
+	hold := func(c *cluster.Config) { c.HoldFeatureLevel = fsm.OldestLevel }
 	nonVoter := func(c *cluster.Config) { c.NonVoter = true }
 	f := newFleet(t, 1, hasty, hold)
 	f.start(f.nodes...)
@@ -140,7 +98,7 @@ func testLateHoldLowersNothingAndKeepsNobodyOut(t *testing.T) {
 	f.reachLevel(fsm.NewestLevel)
 
 	late := f.add(1)
-	late.cfg.HoldFeatureLevel = fsm.LevelOperations
+	late.cfg.HoldFeatureLevel = fsm.OldestLevel
 	f.start(late)
 	f.until("the level at the new node", func() bool { return late.State().Level() == fsm.NewestLevel })
 }
@@ -151,9 +109,9 @@ func TestHeldClusterRefusesANewerSnapshot(t *testing.T) {
 
 func testHeldClusterRefusesANewerSnapshot(t *testing.T) {
 	f := newFleet(t, 1)
-	f.nodes[0].cfg.HoldFeatureLevel = fsm.LevelOperations
+	f.nodes[0].cfg.HoldFeatureLevel = fsm.OldestLevel
 	f.start(f.nodes...)
-	f.reachLevel(fsm.LevelOperations)
+	f.reachLevel(fsm.OldestLevel)
 
 	newer := fsmtest.New()
 	newer.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})

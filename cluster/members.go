@@ -54,6 +54,7 @@ func newMembers(p *process, r raftConfigurer, peers memberCaller, w writer, keys
 // tend keeps Raft's configuration in line with the nodes that exist. It runs on the leader.
 func (ms *members) tend(ctx context.Context, term uint64) error {
 	var logged string // the last failure, while it lasts
+	level := &levelRaiser{members: ms}
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
 		s := ms.nextStep(ctx)
@@ -72,8 +73,8 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 		}
 
 		isRefused := fsm.KindOf(err) == fsm.Conflict // that can last, so the other work does not wait
-		if s.action == stepNone || isRefused {
-			ms.raiseLevel(ctx)
+		if s.action == stepNone || isRefused || !ms.HasLevel() {
+			level.raise(ctx)
 			ms.recordLeader(ctx, term)
 			ms.dropAbandonedRestore(ctx)
 		}
@@ -84,10 +85,15 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 }
 
 // nextStep plans the next change of the members. Only a node that would be promoted is asked whether it has caught up.
+// Below the level no node is removed, because the state may not know the commands for that.
 func (ms *members) nextStep(ctx context.Context) step {
 	list := ms.view()
 	for {
 		s := plan(list, time.Now(), ms.cfg.MaxVoters, ms.cfg.DeadVoterGrace)
+		isRemoval := s.action == stepRemove || s.action == stepWait
+		if isRemoval && !ms.HasLevel() {
+			return step{}
+		}
 		if s.action != stepPromote || ms.hasCaughtUp(ctx, s.member.name) {
 			return s
 		}
@@ -125,10 +131,7 @@ func (ms *members) view() []memberView {
 		m := row(string(s.ID))
 		m.server, m.voter, m.address = true, s.Suffrage == raft.Voter, string(s.Address)
 	}
-	cluster, level := ms.dir.me().Cluster, ms.replica.State().Level()
-	if level == fsm.LevelFirst {
-		level = 0 // processes of the first release do not say their level
-	}
+	cluster, level := ms.dir.me().Cluster, max(ms.replica.State().Level(), ms.oldestLevel)
 	for _, r := range ms.dir.all() {
 		if peer.Foreign(r.Cluster, cluster) || ms.wasRemoved(r.Name, r.Inc) {
 			continue
@@ -186,36 +189,13 @@ func (ms *members) takeStep(ctx context.Context, s step) error {
 		})
 	case stepRemove:
 		ms.log.Warn("removing node", "member", m.name, "why", s.why)
-		return ms.removeHere(ctx, ms.removalOfDead(m), mustBeHealthy)
+		return ms.removeHere(ctx, fsm.RemoveNode{Node: m.name, Dead: true, Peer: m.peer}, mustBeHealthy)
 	case stepWait:
 		others := without(ms.raft.servers().voters(), m.name)
 		return errQuorumNeedsVote(m.name, len(others), ms.health.problemsOf(others))
 	}
 	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
 	return err
-}
-
-// raiseLevel raises the feature level of the state to the highest one that every
-// member allows. It runs on the leader. A member that has been silent since this
-// process started counts as one that knows nothing, so it holds the level back
-// until it answers or is removed.
-func (ms *members) raiseLevel(ctx context.Context) {
-	now := ms.replica.State().Level()
-	to := fsm.NewestLevel
-	for _, s := range ms.raft.servers() {
-		row, _ := ms.dir.get(string(s.ID))
-		to = min(to, row.Level)
-	}
-	if now == 0 || to <= now {
-		return
-	}
-	if err := record(ctx, ms.writes, fsm.RaiseLevel{To: to}); ctx.Err() != nil {
-		return
-	} else if err != nil {
-		ms.log.Warn("cannot raise the feature level; will retry", "to", to, "error", err)
-		return
-	}
-	ms.log.Info("raised the feature level: all members support it", "feature_level", to)
 }
 
 // dropAbandonedRestore deletes the pieces of a restore that was interrupted. It
@@ -328,6 +308,9 @@ func (ms *members) serveRequest(method string) peer.Handler {
 		if !ms.raft.status().leads() {
 			return nil, peer.ErrNotLeader
 		}
+		if !ms.HasLevel() {
+			return nil, ms.errBelowLevel()
+		}
 		if method == methodRenew || method == methodReset {
 			return nil, ms.keys.renewKey(ctx, "", method == methodReset)
 		}
@@ -382,15 +365,6 @@ func (ms *members) errStillAlive(ctx context.Context, name string) error {
 		WithHint("to shut it down gracefully: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
 }
 
-// removalOfDead returns the command that removes a dead node. It has to pass the gate of feature
-// levels, because the node has left Raft's configuration when it is proposed.
-func (ms *members) removalOfDead(m memberView) fsm.RemoveNode {
-	if ms.replica.State().Level() < fsm.LevelOperations {
-		return fsm.RemoveNode{Node: m.name}
-	}
-	return fsm.RemoveNode{Node: m.name, Dead: true, Peer: m.peer}
-}
-
 // removeHere removes a node from Raft's configuration and from the state. It runs
 // on the leader.
 func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode, d demand) error {
@@ -399,7 +373,8 @@ func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode, d demand)
 		if err := ms.demoteIfBlocking(ctx, name); err != nil {
 			return err
 		}
-		if err := ms.beginRemoval(ctx, name); err != nil {
+		// The log decides between the removal and a volume that is just being placed on the node or moved there.
+		if err := record(ctx, ms.writes, fsm.BeginRemoval{Node: name}); err != nil {
 			return err
 		}
 		if row, known := ms.dir.get(name); known {
@@ -444,14 +419,6 @@ func (ms *members) demoteIfBlocking(ctx context.Context, name string) error {
 
 func errNotRemoved(name string, cause error) error {
 	return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", cause).WithHint("retry")
-}
-
-// beginRemoval has the log decide between a removal and a volume that is just being placed on the node or moved there.
-func (ms *members) beginRemoval(ctx context.Context, name string) error {
-	if ms.replica.State().Level() < fsm.LevelOperations {
-		return nil
-	}
-	return record(ctx, ms.writes, fsm.BeginRemoval{Node: name})
 }
 
 // leave asks the leader to remove this node.

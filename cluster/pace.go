@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -48,14 +47,8 @@ type pacer struct {
 	hurries sync.Map
 }
 
-// isNeeded reports whether the cluster is large, and all its nodes know what follows from that. Nodes of earlier
-// releases would take a leader that sends less for lost.
-func (p *pacer) isNeeded() bool {
-	return p.raft.servers().isLarge() && p.node.replica.State().Level() >= fsm.LevelOperations
-}
-
 // isOn reports whether messages are paced.
-func (p *pacer) isOn() bool { return p.suspensions.Load() == 0 && p.isNeeded() }
+func (p *pacer) isOn() bool { return p.suspensions.Load() == 0 && p.raft.servers().isLarge() }
 
 // suspend lets all messages pass until done is called. The leader's lease may depend on a node from the moment
 // that its promotion is appended, and a transfer of leadership waits for empty appends.

@@ -9,15 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-func pacerOf(t *testing.T, nodes, level int) *cluster.Pacer {
-	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
-	p := cluster.NewPacer(t.Context(), nodes, c.State())
+func pacerOf(t *testing.T, nodes int) *cluster.Pacer {
+	p := cluster.NewPacer(t.Context(), nodes)
 	p.Append(9)
 	return p
 }
@@ -30,22 +26,21 @@ func TestOnlyRepeatedAppendsWait(t *testing.T) {
 	entry := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 9, Entries: []*raft.Log{{Index: 10}}}
 
 	for name, tt := range map[string]struct {
-		nodes, level int
-		last, next   *raft.AppendEntriesRequest
-		want         time.Duration
+		nodes      int
+		last, next *raft.AppendEntriesRequest
+		want       time.Duration
 	}{
-		"a repeat":               {8, fsm.NewestLevel, idle, idle, 200 * time.Millisecond},
-		"a small cluster":        {7, fsm.NewestLevel, idle, idle, 0},
-		"an older cluster":       {8, fsm.LevelCanaries, idle, idle, 0},
-		"the first":              {8, fsm.NewestLevel, nil, idle, 0},
-		"an entry":               {8, fsm.NewestLevel, idle, entry, 0},
-		"a new commit index":     {8, fsm.NewestLevel, uncommitted, idle, 0},
-		"a commit is awaited":    {8, fsm.NewestLevel, uncommitted, uncommitted, 0},
-		"an entry has just come": {8, fsm.NewestLevel, behind, behind, 0},
+		"a repeat":               {8, idle, idle, 200 * time.Millisecond},
+		"a small cluster":        {7, idle, idle, 0},
+		"the first":              {8, nil, idle, 0},
+		"an entry":               {8, idle, entry, 0},
+		"a new commit index":     {8, uncommitted, idle, 0},
+		"a commit is awaited":    {8, uncommitted, uncommitted, 0},
+		"an entry has just come": {8, behind, behind, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			begin := time.Now()
-			isSent := pacerOf(t, tt.nodes, tt.level).HoldAppend(tt.last, tt.next)
+			isSent := pacerOf(t, tt.nodes).HoldAppend(tt.last, tt.next)
 			if waited := time.Since(begin); !isSent || waited != tt.want {
 				t.Errorf("%s: sent: %t, after %v; want after %v", name, isSent, waited, tt.want)
 			}
@@ -53,7 +48,7 @@ func TestOnlyRepeatedAppendsWait(t *testing.T) {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		p, begin := pacerOf(t, 8, fsm.NewestLevel), time.Now()
+		p, begin := pacerOf(t, 8), time.Now()
 		time.AfterFunc(time.Millisecond, func() { p.Append(10) })
 		if p.HoldAppend(idle, idle) || time.Since(begin) != time.Millisecond {
 			t.Errorf("an entry has waited behind an empty append, for %v", time.Since(begin))
@@ -71,10 +66,9 @@ func TestHeartbeatsWait(t *testing.T) {
 				t.Errorf("the heartbeat of %s waited %v, want %v", node, waited, want)
 			}
 		}
-		expect(pacerOf(t, 7, fsm.NewestLevel), "n4", 0)
-		expect(pacerOf(t, 8, fsm.LevelCanaries), "n4", 0)
+		expect(pacerOf(t, 7), "n4", 0)
 
-		p := pacerOf(t, 8, fsm.NewestLevel)
+		p := pacerOf(t, 8)
 		expect(p, "n3", 0)
 		expect(p, "n4", 800*time.Millisecond)
 
@@ -85,7 +79,7 @@ func TestHeartbeatsWait(t *testing.T) {
 		expect(p, "n4", time.Millisecond)
 		expect(p, "n4", 0)
 
-		p = pacerOf(t, 8, fsm.NewestLevel)
+		p = pacerOf(t, 8)
 		time.AfterFunc(time.Millisecond, p.Depose)
 		expect(p, "n4", time.Millisecond)
 	})
@@ -101,10 +95,9 @@ func TestNonVotersGetEntriesInBatches(t *testing.T) {
 				t.Errorf("after %d entries, %s waited %v, want %v", entries, node, waited, want)
 			}
 		}
-		expect(pacerOf(t, 7, fsm.NewestLevel), "n4", 1, 0)
-		expect(pacerOf(t, 8, fsm.LevelCanaries), "n4", 1, 0)
+		expect(pacerOf(t, 7), "n4", 1, 0)
 
-		p := pacerOf(t, 8, fsm.NewestLevel)
+		p := pacerOf(t, 8)
 		expect(p, "n3", 1, 0)
 		expect(p, "n4", 0, 0)
 		expect(p, "n4", cluster.MaxAppendEntries, 0)
@@ -157,7 +150,7 @@ func testLargeClusterReplacesItsVoters(t *testing.T) {
 func TestASuspensionSendsAHeldAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idle := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 9}
-		p, begin := pacerOf(t, 8, fsm.NewestLevel), time.Now()
+		p, begin := pacerOf(t, 8), time.Now()
 		time.AfterFunc(time.Millisecond, p.Suspend)
 
 		isFirstSent, isSecondSent := p.HoldAppend(idle, idle), p.HoldAppend(idle, idle)

@@ -119,6 +119,7 @@ func TestAWriteThatNearsTheLimitIsWatchedClosely(t *testing.T) {
 
 func TestJobsOfTwoTermsNeverOverlap(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.SetLevel(fsm.NewestLevel)
 		f.RunLeadership(func(ctx context.Context, term uint64) error {
 			f.Order("begin %d", term)
 			<-ctx.Done()
@@ -249,33 +250,29 @@ func TestVoteIsTakenOnlyWithAQuorumOfTheOthers(t *testing.T) {
 		if f.Depose(); admit("n3", 1) == nil {
 			t.Error("it admits a node after its term")
 		}
-		wantOrders(t, f, "n2", 0, "DemoteVoter n2, RemoveServer n2, propose fsm.RemoveNode, renew")
+		wantOrders(t, f, "n2", 0, "DemoteVoter n2, propose fsm.BeginRemoval, RemoveServer n2, propose fsm.RemoveNode, renew")
 	})
 }
 
 func TestNodeWithoutALogVotesOnlyAfterItsAdmission(t *testing.T) {
 	for _, c := range []struct {
-		old, damaged, getsLog bool
-		fails, orders         string
-		hears, votes          bool
+		damaged, votes bool
+		fails, orders  string
 	}{
-		{orders: "vote for n2 in 5 while voting is false, save", hears: true, votes: true},
+		{orders: "vote for n2 in 5 while voting is false, save", votes: true},
 		{fails: "vote"},
 		{fails: "save"},
 		{damaged: true, orders: "save"},
-		{old: true, orders: "save", hears: true},
-		{old: true, getsLog: true, fails: "read", hears: true},
-		{old: true, getsLog: true, orders: "save, save", hears: true, votes: true},
 	} {
 		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
-			f.Set(func(w *world) { w.NoLog, w.Damaged, w.Fails, w.Others["n2"].Old = true, c.damaged, c.fails, c.old })
+			f.Set(func(w *world) { w.NoLog, w.Damaged, w.Fails = true, c.damaged, c.fails })
 			f.RunAdmission()
 			wantOrders(t, f, "without a leader", time.Second, "")
-			f.Set(func(w *world) { w.NoLog, w.Others["n3"].Leader = !c.getsLog, "n2" })
+			f.Set(func(w *world) { w.Others["n3"].Leader = "n2" })
 			orders := f.Orders(time.Second)
 			hears, votes, _ := f.Role()
 			abstains, setAside := f.Identity()
-			if c.fails == "" && orders != c.orders || hears != c.hears || votes != c.votes || abstains != (hears && !votes) || setAside != c.damaged {
+			if (c.fails == "" && orders != c.orders) || hears != c.votes || votes != c.votes || abstains || setAside != c.damaged {
 				t.Errorf("%+v: after %q it hears %t and votes %t; the next start abstains %t, sets aside %t", c, orders, hears, votes, abstains, setAside)
 			}
 		})

@@ -4,14 +4,13 @@ import (
 	"context"
 	"net"
 
-	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // HandlePortStreams registers the handler of the streams on which other nodes connect to undeclared ports of this node's
 // containers. Each call of serve owns its stream. Call it before [Cluster.Start].
 func (c *Cluster) HandlePortStreams(serve func(net.Conn)) {
-	c.peers.port.HandleStream(kindPort, func(s *peer.Stream) { serve(s) })
+	c.peers.handleAtLevel(kindPort, serve)
 }
 
 // DialPortStream opens such a stream to another node.

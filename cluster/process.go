@@ -23,6 +23,8 @@ type process struct {
 	log     *slog.Logger
 	met     *metrics
 	created time.Time
+	// oldestLevel is [fsm.OldestLevel]. Tests lower it for a node that acts as an earlier release.
+	oldestLevel int
 
 	self    *standing
 	dir     *directory
@@ -70,6 +72,7 @@ func newProcess(cfg Config) (*process, error) {
 		return nil, err
 	}
 	p := &process{cfg: cfg, log: cfg.Logger.With("node", cfg.Name), met: newMetrics(), created: time.Now(), stopped: make(chan struct{})}
+	p.oldestLevel = fsm.OldestLevel
 	p.saveUnproven = func(*fsm.State) error { return nil }
 	if cfg.Network == nil {
 		p.cfg.Network = tcpNetwork{log: p.log}

@@ -54,8 +54,7 @@ func (ms *members) takeVote(ctx context.Context, name string, d demand, change f
 }
 
 // stepDownToLeave passes the leadership to a healthy voter, because a leader does not remove itself. It proves the quorum
-// first: a refused removal should cost no election, and a successor of an earlier release would not refuse.
-// A leader that may be the sick one leaves the proof to its successor, once no member can have such a release.
+// first: a refused removal should cost no election. A leader that may be the sick one leaves the proof to its successor.
 // It returns [peer.ErrNotLeader] on success.
 func (ms *members) stepDownToLeave(ctx context.Context) error {
 	successor := ""
@@ -64,7 +63,7 @@ func (ms *members) stepDownToLeave(ctx context.Context) error {
 		switch {
 		case err == nil:
 			successor = found.proven[0]
-		case !found.suspectsLeader(), ms.replica.State().Level() < fsm.LevelProducts:
+		case !found.suspectsLeader():
 			return err
 		}
 	}

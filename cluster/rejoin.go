@@ -2,17 +2,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
-
-// errOldLeader is the error for a leader of the previous release, which cannot
-// admit nodes.
-var errOldLeader = errors.New("the leader runs the previous release")
 
 // raftJoiner is Raft as admission needs it.
 type raftJoiner interface {
@@ -80,11 +74,6 @@ func (a *admission) seek(ctx context.Context) {
 		case err == nil:
 			a.log.Info("admitted by the leader", "leader", leader, "term", yes.term)
 			return
-		case now != roleDamaged && errors.Is(err, errOldLeader):
-			// After a restart, a half-filled log would look complete.
-			if a.self.saveOn(oldLeader, func(id *identity) { id.Abstains = true }) == nil {
-				a.admitIfCaughtUp(ctx)
-			}
 		case err.Error() != refusal:
 			refusal = err.Error()
 			a.log.Warn("the leader has not admitted this node yet", "leader", leader, "error", err)
@@ -93,8 +82,7 @@ func (a *admission) seek(ctx context.Context) {
 }
 
 // admitIfCaughtUp makes this node a member if it has everything that a quorum has confirmed
-// as committed. Nodes use it to join a leader of the previous release, and founders use it
-// when they were not told that the cluster has begun.
+// as committed. Founders use it when they were not told that the cluster has begun.
 func (a *admission) admitIfCaughtUp(ctx context.Context) {
 	if len(a.raft.servers()) == 0 {
 		return
@@ -128,9 +116,6 @@ func (a *admission) askForLeader(ctx context.Context) string {
 // a majority without this node has committed that change, in the returned term or
 // an earlier one.
 func (a *admission) askToBeAdmitted(ctx context.Context, leader string) (yes notice, err error) {
-	if row, known := a.dir.get(leader); known && row.Level < fsm.LevelTruth {
-		return yes, errOldLeader
-	}
 	resp, err := callAdmit.Ask(ctx, sendWithin(a.peers, defaultProposeWait), leader, a.dir.me())
 	if err == nil {
 		yes.term, yes.index, _, err = decodePair(resp)

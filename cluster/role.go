@@ -10,7 +10,6 @@ import "sync/atomic"
 //	  ┌─────────────────┘
 //	  ├─logDamaged───► damaged (starts again, once a leader has admitted it)
 //	  ├─logEmpty─────► outside ──promises──► promised ──asksItself──► outside
-//	  │                   ▼ oldLeader
 //	  ├─logPartial───► abstaining
 //	  └─logComplete──► unconfirmed ──confirmed──► member ──leaves──► leaving ──stays──► member
 //
@@ -48,7 +47,6 @@ const (
 	logComplete           // the log has all that the node has acknowledged, or a discardedLog stands in for it
 	promises              // the node promises itself to another founder
 	asksItself            // it asks the other founders for their promises
-	oldLeader             // the leader is of a release that cannot admit nodes
 	admitted              // the node has founded the cluster, was admitted, or has caught up
 	confirmed             // it has applied up to an index that a leader and a quorum have named
 	leaves                // it asks for its own removal
@@ -60,7 +58,7 @@ const (
 var roleSteps = map[role]map[roleEvent]role{
 	roleNew:         {started: roleStarting},
 	roleStarting:    {logDamaged: roleDamaged, logEmpty: roleOutside, logPartial: roleAbstaining, logComplete: roleUnconfirmed},
-	roleOutside:     {promises: rolePromised, oldLeader: roleAbstaining, admitted: roleUnconfirmed},
+	roleOutside:     {promises: rolePromised, admitted: roleUnconfirmed},
 	rolePromised:    {asksItself: roleOutside, admitted: roleUnconfirmed, distrusted: roleRestarting},
 	roleAbstaining:  {admitted: roleUnconfirmed, distrusted: roleRestarting},
 	roleUnconfirmed: {confirmed: roleMember, distrusted: roleRestarting},
@@ -127,26 +125,22 @@ func (s *standing) saveIf(holds func(identity) bool, change func(*identity)) err
 	})
 }
 
-// saveOn changes the identity and then the role, unless the event means nothing in this role.
-func (s *standing) saveOn(e roleEvent, change func(*identity)) error {
-	return s.locked(func() error {
-		if _, listed := roleSteps[s.role()][e]; !listed {
-			return nil
-		}
-		err := s.write(change)
-		if err == nil {
-			s.on(e)
-		}
-		return err
-	})
-}
-
 // admit gives the node its full part in Raft. It records the entry that admitted it, if there is one, and up to which
 // index others remember its former log.
 func (s *standing) admit(entry entryID, remembered uint64) error {
-	return s.saveOn(admitted, func(id *identity) {
-		id.Abstains = false
-		id.Admission, id.Since = entry, max(entry.Index, remembered)
+	return s.locked(func() error {
+		if _, listed := roleSteps[s.role()][admitted]; !listed {
+			return nil
+		}
+
+		err := s.write(func(id *identity) {
+			id.Abstains = false
+			id.Admission, id.Since = entry, max(entry.Index, remembered)
+		})
+		if err == nil {
+			s.on(admitted)
+		}
+		return err
 	})
 }
 

@@ -107,12 +107,12 @@ func (b *backups) RestoreState(ctx context.Context, s *fsm.State, recovery strin
 }
 
 // restorable returns an error when some member could not restore the snapshot. It
-// first waits a moment, because a new cluster reaches its feature level shortly
-// after it was founded.
+// first waits a moment, because the feature level rises shortly after the
+// last node was upgraded.
 func (b *backups) restorable(ctx context.Context, s *fsm.State) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*b.cfg.Timing.Reconcile)
 	defer cancel()
-	if b.replica.waitUntil(ctx, func() bool { return b.replica.State().Level() >= max(fsm.LevelTruth, s.Level()) }) {
+	if b.replica.waitUntil(ctx, func() bool { return b.replica.State().Level() >= s.Level() }) {
 		return nil
 	}
 	return fsm.Errorf(fsm.Unavailable, "", "", "the snapshot cannot be restored until every node runs a version that supports it").

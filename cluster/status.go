@@ -110,6 +110,7 @@ func quorumOf(members []Member) (q Quorum) {
 // trouble returns the reason why this node does not serve, or "".
 func (c *Cluster) trouble() string {
 	waiting, _ := c.self.waiting.Load().(string)
+	isBelowLevel := c.State().Level() > 0 && !c.HasLevel()
 	switch now, stop := c.consensus.status(), c.replica.stop.Load(); {
 	case c.Err() != nil:
 		return c.Err().Error()
@@ -123,6 +124,8 @@ func (c *Cluster) trouble() string {
 		return "the disk has stalled, so the node has withdrawn from Raft: " + now.diskFailure.Error()
 	case now.stalled || now.isMirrored:
 		return "the disk has stalled"
+	case hasLeader(c.consensus) && isBelowLevel:
+		return c.errBelowLevel().Error()
 	case hasLeader(c.consensus):
 		return ""
 	case waiting != "":

@@ -336,20 +336,24 @@ type identity struct {
 // HasRun reports whether a data directory is that of a node that was in a cluster, and
 // whether the node has had a cluster key.
 func HasRun(dir string) (has, closed bool) {
-	b, err := os.ReadFile(filepath.Join(dir, fileIdentity))
-	var id identity
-	has = err == nil && json.Unmarshal(b, &id) == nil && id.Cluster != ""
-	return has, id.Closed
+	id := identityIn(dir)
+	return id.Cluster != "", id.Closed
 }
 
 // NameOf returns the name of the node that a data directory belongs to, or "" if it has none.
-func NameOf(dir string) string {
+func NameOf(dir string) string { return identityIn(dir).Name }
+
+// LevelOf returns the feature level that a data directory has recorded, or 0 if it has none.
+func LevelOf(dir string) int { return identityIn(dir).Level }
+
+// identityIn returns the identity of a data directory, unchecked. It is empty if the file cannot be read.
+func identityIn(dir string) identity {
 	var id identity
 	b, err := os.ReadFile(filepath.Join(dir, fileIdentity))
 	if err != nil || json.Unmarshal(b, &id) != nil {
-		return ""
+		return identity{}
 	}
-	return id.Name
+	return id
 }
 
 // loadIdentity reads and checks the identity of a data directory.

@@ -61,7 +61,7 @@ func (t Timing) stretched(timer time.Duration, factor int) time.Duration {
 // timerCase is what a node's timers depend on.
 type timerCase struct {
 	leads, hasLeader bool
-	// isLarge is [pacer.isNeeded], and isPaced says that this node is a non-voter of a large cluster.
+	// isLarge is [servers.isLarge], and isPaced says that this node is a non-voter of a large cluster.
 	isLarge, isPaced bool
 	isGrowing        bool
 	// patience is how long the late heartbeats make this node wait.
@@ -94,7 +94,7 @@ func (c *consensus) wantedTimers(joins *growth) raftTimers {
 	isGrowing := joins.note(c.dir.size(), len(all), func() int { return len(c.dir.book()) }, time.Now())
 	return c.cfg.Timing.timers(timerCase{
 		leads: c.status().state == raft.Leader, hasLeader: hasLeader(c),
-		isLarge: c.pacer.isNeeded(), isPaced: all.isPaced(c.cfg.Name),
+		isLarge: all.isLarge(), isPaced: all.isPaced(c.cfg.Name),
 		isGrowing: isGrowing, patience: c.patience(),
 	})
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"net"
 
-	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // HandleVolumeStreams has serve take the streams on which other nodes save or restore the files of this node's
 // volumes; each call owns its stream. Call it before [Cluster.Start].
 func (c *Cluster) HandleVolumeStreams(serve func(net.Conn)) {
-	c.peers.port.HandleStream(kindVolume, func(s *peer.Stream) { serve(s) })
+	c.peers.handleAtLevel(kindVolume, serve)
 }
 
 // DialVolumeStream opens such a stream to another node.

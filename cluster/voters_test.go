@@ -485,21 +485,6 @@ func TestLeaderLogsOnceWhyADeadVoterStays(t *testing.T) {
 	})
 }
 
-// The successor may be of a release that would remove the only healthy voter without a proof.
-func TestLeaderBelowLevel16LeavesNoProofToItsSuccessor(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		w := newWard(t, 3, func(c *cluster.Config) { c.HoldFeatureLevel = fsm.LevelTurns })
-		leader := w.leader()
-		for _, n := range w.followers() {
-			w.network.SetPath(hostOf(leader.name), hostOf(n.name), simnet.Path{MaxWrite: 1400})
-		}
-
-		if err := leader.Leave(within(t)); fsm.KindOf(err) != fsm.Conflict {
-			t.Errorf("got %v, want a refusal", err)
-		}
-	})
-}
-
 // Moving the volume would be in vain.
 func TestLeaveNamesASickVoterBeforeTheNodesData(t *testing.T) {
 	virtual(t, func(t *testing.T) {

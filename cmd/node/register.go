@@ -103,7 +103,7 @@ func (r *registration) hasLevel() bool {
 	if r.hadLevel.Load() {
 		return true
 	}
-	if r.cluster.AwaitsFirstLevel() {
+	if !r.cluster.HasLevel() {
 		return false
 	}
 
