@@ -107,6 +107,17 @@ func (c *Cluster) fresh(how string) (*fsm.State, error) {
 // Halted implements httpapi.Cluster.
 func (c *Cluster) Halted() error { return c.HaltedBy }
 
+// HasLevel implements httpapi.Cluster.
+func (c *Cluster) HasLevel() bool { return c.State().Level() >= fsm.OldestLevel }
+
+// AwaitLevel implements httpapi.Cluster. It does not wait.
+func (c *Cluster) AwaitLevel(context.Context) error {
+	if c.HasLevel() {
+		return nil
+	}
+	return fsm.Errorf(fsm.Unavailable, "node", c.Name, "does not serve yet: its state is at feature level %d", c.State().Level())
+}
+
 // Stale implements httpapi.Cluster.
 func (c *Cluster) Stale() time.Duration {
 	c.mu.Lock()

@@ -34,7 +34,7 @@ func (h *Handlers) TokenRoutes() []*api.Route {
 		{ID: "sign-out", Method: http.MethodDelete, Path: "/v1/session", Tag: tag, Summary: "Sign out of the web UI",
 			Access: api.Viewer, Status: http.StatusNoContent, Handle: h.signOut},
 		{ID: "whoami", Method: http.MethodGet, Path: "/v1/whoami", Tag: tag, Summary: "Get the caller's role and permitted operations",
-			Access: api.Viewer, Answer: client.Caller{}, Handle: h.whoami},
+			Access: api.Viewer, Early: true, Answer: client.Caller{}, Handle: h.whoami},
 	}
 }
 

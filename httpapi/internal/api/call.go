@@ -134,7 +134,7 @@ func runCall(c *Call) error {
 			c.releaseConn()
 		}
 	}()
-	if err := c.Admit(); err != nil {
+	if err := admitAtLevel(c); err != nil {
 		if kind := fsm.KindOf(err); kind == fsm.Unauthorized || kind == fsm.Forbidden {
 			c.Note(err)
 		}

@@ -27,4 +27,8 @@ type Cluster interface {
 	Confirmed() bool
 	// Stale is the age of this node's state.
 	Stale() time.Duration
+	// HasLevel reports whether the node serves: its state is at [fsm.OldestLevel] or above.
+	HasLevel() bool
+	// AwaitLevel waits for that. If ctx ends first, its error says why the node does not serve.
+	AwaitLevel(ctx context.Context) error
 }

@@ -24,6 +24,8 @@ type Route struct {
 	// that instance, of one of that group, or of one of that keyspace's owners. See [Call.ReadmitInstance] for the last.
 	Own     string
 	AnyHost bool // accepts any Host header, also without a token
+	// Early responds also before [Cluster.HasLevel], as public routes do. Its handler must accept an old or empty state.
+	Early bool
 	// AnyGroup opens a write that names no group to the tokens of some groups.
 	AnyGroup bool
 	// Data is set if the route reads or changes the data of a keyspace, which needs a right

@@ -22,7 +22,7 @@ func (h *Handlers) ClusterRoutes() []*api.Route {
 	const tag = "cluster"
 	return []*api.Route{
 		{ID: "get-cluster", Method: http.MethodGet, Path: "/v1/cluster", Tag: tag, Summary: "Get the leader, the members and the quorum's failure tolerance",
-			Access: api.Viewer, Read: true, Answer: client.ClusterStatus{}, Handle: h.getCluster},
+			Access: api.Viewer, Early: true, Read: true, Answer: client.ClusterStatus{}, Handle: h.getCluster},
 		{ID: "transfer-leadership", Noted: true, Method: http.MethodPost, Path: "/v1/cluster/transfer-leadership", Tag: tag, Summary: "Transfer leadership to another node",
 			Access: api.Admin, Write: true, Timeout: limits.LeaveTimeout, Body: client.TransferRequest{}, BodyOptional: true,
 			Answer: client.Done{}, Handle: h.transferLeadership},

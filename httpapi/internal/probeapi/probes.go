@@ -24,7 +24,7 @@ func (h *Handlers) Routes() []*api.Route {
 			Access: api.Public, AnyHost: true, Produces: "text/plain", Answer: client.Readiness{}, Handle: h.readyz,
 			Query: []api.Param{{Name: "verbose", Kind: "boolean", Doc: "Include every check in the response."}}},
 		{ID: "metrics", Method: http.MethodGet, Path: "/metrics", Tag: tag, Summary: "Get Prometheus metrics",
-			Access: api.Viewer, AnyHost: true, Produces: "text/plain", Handle: h.scrape},
+			Access: api.Viewer, Early: true, AnyHost: true, Produces: "text/plain", Handle: h.scrape},
 		{ID: "openapi", Method: http.MethodGet, Path: "/openapi.json", Tag: tag, Summary: "Get this OpenAPI document",
 			Access: api.Public, Produces: "application/openapi+json", Handle: h.openAPI},
 	}

@@ -23,7 +23,7 @@ import (
 func (h *Handlers) Routes() []*api.Route {
 	return []*api.Route{{
 		ID: "get-status", Method: http.MethodGet, Path: "/v1/status", Tag: "cluster", Summary: "Get an overview of the cluster and its problems",
-		Access: api.Viewer, Read: true, Answer: client.Status{}, Handle: h.getStatus,
+		Access: api.Viewer, Early: true, Read: true, Answer: client.Status{}, Handle: h.getStatus,
 	}}
 }
 
