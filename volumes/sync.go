@@ -9,6 +9,9 @@ import (
 // Sync returns once all that was written to a group's volumes would survive a power cut. loadID is their
 // [fsm.VolumeSet.LoadID]. incarnation is that of this node before the writes: after a reboot they may be lost already.
 func (m *Manager) Sync(group, loadID string, incarnation uint64) error {
+	if err := RefuseBelowLevel(m.cfg.Node, m.cfg.Cluster.State()); err != nil {
+		return err
+	}
 	if incarnation != m.cfg.Incarnation {
 		return fsm.Errorf(fsm.Conflict, "node", m.cfg.Node, "has restarted, and may have lost a part of what was loaded")
 	}

@@ -1,6 +1,12 @@
 package volumes_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/volumes"
+)
 
 func TestSyncVouchesOnlyForItsVolumesAndItsBoot(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
@@ -12,4 +18,11 @@ func TestSyncVouchesOnlyForItsVolumesAndItsBoot(t *testing.T) {
 		wantError(t, w.manager.Sync("db", id.ID, 1), "has restarted")
 		must(t, w.manager.Sync("db", id.ID, 2))
 	})
+}
+
+func TestSyncIsRefusedBelowTheOldestLevel(t *testing.T) {
+	c := fsmtest.New()
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.OldestLevel - 1})
+	manager := volumes.NewManager(volumes.Config{Node: "n1", Incarnation: 1, Cluster: c, Store: volumes.NewStore(t.TempDir())})
+	wantError(t, manager.Sync("db", "0123456789abcdef", 1), "below feature level")
 }

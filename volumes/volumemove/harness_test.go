@@ -99,7 +99,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 		t.Cleanup(w.work.Wait)
 
 		template := fsm.Template{Name: group, Driver: "process", Command: fsm.SampleCommand, Volumes: []fsm.VolumeMount{{Name: "data"}, {Name: "wal"}}}
-		w.state.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+		w.state.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		w.state.Must(fsm.PutTemplate{Template: template}, fsm.PutGroup{Group: fsm.Group{Name: group, Template: group, MaxSize: 1}})
 		w.start(source)
 		w.start(target)

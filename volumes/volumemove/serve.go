@@ -12,6 +12,10 @@ import (
 
 // admit returns the source of a request, once this node's own state shows the attempt.
 func (m *Mover) admit(ctx context.Context, h header) (*source, *fsm.VolumeSet, error) {
+	if err := volumes.RefuseBelowLevel(m.cfg.Node, m.cfg.Cluster.State()); err != nil {
+		return nil, nil, err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
 

@@ -19,7 +19,6 @@ func (w *world) addGuests(count int) (names []string) {
 		w.state.Must(fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 1}})
 	}
 
-	w.state.Must(fsm.RaiseLevel{To: fsm.LevelSafeguards})
 	put(group, fsm.VolumeMount{Name: "data", Shared: true}, fsm.VolumeMount{Name: "wal"})
 	for k := range count {
 		names = append(names, fmt.Sprint("guest", k))
