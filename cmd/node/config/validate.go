@@ -164,8 +164,9 @@ func (c *Config) PortRange() (from, to int, err error) {
 
 // checkHold also refuses a level that is too high: it would hold nothing, and the upgrade would be final.
 func (c *Config) checkHold(bad reportFunc) {
-	canHold := c.HoldFeatureLevel >= fsm.LevelOperations && c.HoldFeatureLevel <= fsm.NewestLevel
+	canHold := c.HoldFeatureLevel >= fsm.OldestLevel && c.HoldFeatureLevel <= fsm.NewestLevel
 	if c.HoldFeatureLevel != 0 && !canHold {
-		bad("hold-feature-level", "must be between %d (release 0.3.0) and %d (this version)", fsm.LevelOperations, fsm.NewestLevel)
+		bad("hold-feature-level", "must be between %d (release %s) and %d (this version); an upgrade from an earlier release cannot be rolled back",
+			fsm.OldestLevel, fsm.OldestRelease, fsm.NewestLevel)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/text/format"
@@ -63,6 +65,17 @@ func (p *Process) checkSuccessor(r Request, hello message) error {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
 	return p.checkState(p.Node().Cluster().State(), hello)
+}
+
+// checkRecordedLevel is the successor's refusal of a cluster with which it could not serve. The message has the way forward,
+// because the predecessor adds its own hint. A directory without a level is left to [Process.checkSuccessor]: it may be another one.
+func (p *Process) checkRecordedLevel() error {
+	level := cluster.LevelOf(config.RaftDir(p.settings.DataDir))
+	if level == 0 || level >= fsm.OldestLevel {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "", "", "the cluster is below feature level %d; upgrade every node to %s and remove any --hold-feature-level first, "+
+		"or stop all nodes and start them with this version", fsm.OldestLevel, fsm.OldestRelease)
 }
 
 // newestState returns the leader's state, or else this node's. An upgrade may go on with an old one: a successor that cannot

@@ -56,6 +56,10 @@ func (p *Process) AwaitTurn() error {
 	if err := p.readSettings(p.cfg); err != nil {
 		return err
 	}
+	if err := p.checkRecordedLevel(); err != nil {
+		return err
+	}
+
 	c := p.predecessor.channel
 	if err := c.send(message{Kind: kindHello, Version: p.cfg.Version, Level: fsm.NewestLevel, Settings: p.settings, KeysAddr: p.keysAddr}, nil); err != nil {
 		return err
