@@ -51,7 +51,7 @@ func inWorld(t *testing.T, names string, test func(*testing.T, *world)) {
 		w := &world{Cluster: fsmtest.New(), t: t, nodes: map[string]*node{}}
 		w.Clock = func() time.Time { return time.Now().Add(time.Duration(w.skew.Load())) }
 		w.maxReads.Store(1 << 30)
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelDeployments})
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		for name := range strings.FieldsSeq(names) {
 			n := &node{world: w, dir: t.TempDir(), methods: map[string]func(context.Context, []byte) ([]byte, error){}}
 			n.Store = artifact.Open(artifact.Config{

@@ -179,7 +179,7 @@ func addRollbacks(digests map[string]bool, state *fsm.State) {
 
 // adopt makes the row again for a file that a restored template names.
 func (s *Store) adopt(ctx context.Context, digest, name string) error {
-	if state := s.cfg.Cluster.State(); state.Level() < fsm.LevelDeployments || state.Artifacts.Has(digest) {
+	if s.cfg.Cluster.State().Artifacts.Has(digest) {
 		return nil
 	}
 	f, err := os.Open(s.file(digest))

@@ -86,9 +86,6 @@ func (s *Store) receive(ctx context.Context, a *fsm.Artifact, body io.Reader) er
 	if err := unpack(ctx, f.Name(), tree, bareName, s.room); err != nil {
 		return err
 	}
-	if err := checkInterpreterLinks(ctx, tree, s.cfg.Cluster.State().Level()); err != nil {
-		return err
-	}
 	if err := inspect(ctx, tree, a); err != nil {
 		return err
 	}

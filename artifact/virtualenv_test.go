@@ -15,10 +15,6 @@ import (
 func TestVirtualenvIsAccepted(t *testing.T) {
 	inWorld(t, "a1", func(t *testing.T, w *world) {
 		venv := tarOf(t, "venv/pyvenv.cfg=home = /usr/bin", "venv/bin/python3->/usr/bin/python3", "venv/bin/python->python3")
-		_, err := w.upload(venv)
-		refused(t, err, fsm.Invalid, "earlier releases")
-
-		w.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 		a, err := w.upload(venv)
 		must(t, err)
 
@@ -51,7 +47,6 @@ func TestInterpreterLinkIsNeverFollowed(t *testing.T) {
 	link := "bin/python3->" + outside
 
 	inWorld(t, "a1", func(t *testing.T, w *world) {
-		w.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 
 		for entry, text := range map[string]string{
 			"bin/python3/new=1":           "below that link",

@@ -134,12 +134,7 @@ func (l *loader) remedyForFiles() string {
 	if l.isBeforeStart() {
 		return "check that the program reads the files that the restore command writes"
 	}
-
-	remedy := "if the restore command writes files, add --load-before-start " + l.partOf(l.group)
-	if l.load == nil {
-		remedy += fmt.Sprintf(", which needs feature level %d", fsm.LevelSafeguards)
-	}
-	return remedy
+	return "if the restore command writes files, add --load-before-start " + l.partOf(l.group)
 }
 
 func (l *loader) checksDump() bool {

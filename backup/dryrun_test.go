@@ -36,7 +36,7 @@ func TestADryRunSaysWhatWouldHappenAndChangesNothing(t *testing.T) {
 		"a fixed port":   {prepare: func(w *world) { w.change(fixedPort, dbGroup) }, options: asCopy, want: "could reach group db at the fixed port 6379"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+			inWorld(t, postgres, func(w *world) {
 				if test.prepare != nil {
 					test.prepare(w)
 				}
@@ -64,7 +64,7 @@ func TestADryRunSaysWhatWouldHappenAndChangesNothing(t *testing.T) {
 
 func TestAPartThatMayBeEmptyPassesNoDrillAndIsRestoredWithANote(t *testing.T) {
 	const doubt = "may be empty, because volume db/data is missing"
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		var saved bytes.Buffer
 		w.ReportVolumes("db", "it was emptied")
 		if _, err := w.service.Save(w.t.Context(), &saved, client.BackupOptions{}, nil); err != nil {
@@ -89,7 +89,7 @@ func TestAPartThatMayBeEmptyPassesNoDrillAndIsRestoredWithANote(t *testing.T) {
 
 // The model's node runs only group db, so the copy never starts.
 func TestADrillEndsBeforeItFillsTheDisk(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		w.freeBytes = new(int64(1 << 30))
 		w.intercept = func(do func() error) error {
 			w.freeBytes = new(int64(100 << 20))
@@ -112,7 +112,7 @@ func TestADrillEndsBeforeItFillsTheDisk(t *testing.T) {
 
 func TestARestoreInPlaceOfADownNodeSaysToTurnItOff(t *testing.T) {
 	for _, isDown := range []bool{false, true} {
-		inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		inWorld(t, postgres, func(w *world) {
 			w.Node(fsm.Node{Name: "n2"})
 			if isDown {
 				w.Must(fsm.NodeDown{Node: "n1", Incarnation: 1, Term: fsmtest.Term})
@@ -127,7 +127,7 @@ func TestARestoreInPlaceOfADownNodeSaysToTurnItOff(t *testing.T) {
 }
 
 func TestAGroupWithTurnsCanBeCopied(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		template, group := dbTemplate, dbGroup
 		template.Template.Turns = true
 		group.Group.Service = &fsm.Service{Hosts: []string{"db.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}

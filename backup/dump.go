@@ -70,12 +70,12 @@ func (v *saver) judgeCopy(group string) {
 
 	vs := v.state.AttachedVolumes(group)
 	for _, saved := range vs.Attached() {
-		if saved.State != fsm.VolumeReady || v.state.Level() < fsm.LevelSafeguards {
+		if saved.State != fsm.VolumeReady {
 			continue
 		}
 
 		v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, saved.ID)
-		if slices.Contains(v.Summary.EmptyVolumes, vs.Title(saved.Name)) && v.state.Level() >= fsm.LevelApplications {
+		if slices.Contains(v.Summary.EmptyVolumes, vs.Title(saved.Name)) {
 			v.Summary.EmptyVolumeIDs = append(v.Summary.EmptyVolumeIDs, saved.ID)
 		}
 	}

@@ -160,7 +160,7 @@ func TestRunningInstanceIsDumped(t *testing.T) {
 }
 
 func TestBackupAndRestoreDuringAStalledDeploy(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		tooLarge := dbTemplate
 		tooLarge.Template.Resources.MemoryMiB = 1 << 20
 		w.Must(tooLarge, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MaxSize: 1, Desired: 1}})

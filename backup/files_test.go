@@ -123,7 +123,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 		}, note: "scaled to 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, fsm.NewestLevel, uploads, func(w *world) {
+			inWorld(t, uploads, func(w *world) {
 				test.prepare(w)
 				report, err := w.restore(client.RestoreOptions{})
 				if (err == nil) != (test.failure == "") || !strings.Contains(explain(err), test.failure) {
@@ -147,7 +147,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 }
 
 func TestFilesThatDoNotFitOnTheirFirstNodeAreNotSent(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, uploads, func(w *world) {
+	inWorld(t, uploads, func(w *world) {
 		w.change(fsm.ReportVolumes{Node: "n1", NodeIncarnation: 1, Reports: []fsm.VolumeReport{
 			{Group: "db", ID: w.State().AttachedVolumes("db").DataID(), Generation: 1, Problem: "it is gone"},
 		}})
@@ -160,7 +160,7 @@ func TestFilesThatDoNotFitOnTheirFirstNodeAreNotSent(t *testing.T) {
 }
 
 func TestSkippedFilesAreNotServedInPart(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, uploads, func(w *world) {
+	inWorld(t, uploads, func(w *world) {
 		w.intercept = func(do func() error) error {
 			err := do()
 

@@ -92,7 +92,7 @@ func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace
 	if err := k.Validate(); err != nil { // as a restore does
 		return err
 	}
-	if !k.IsDurableData() || v.cfg.Cluster.State().Level() < fsm.LevelTurns {
+	if !k.IsDurableData() {
 		return v.copyShards(ctx, w, k, func(ctx context.Context, shard int, take func([]*store.Entry) error) error {
 			return v.cfg.Store.ReadShard(ctx, k, shard, "", take)
 		})

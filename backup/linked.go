@@ -54,7 +54,7 @@ func (v *saver) tornSets(st *fsm.State) (sets [][]*fsm.Keyspace) {
 func (v *saver) saveLinked(ctx context.Context) (err error) {
 	st, cuts := v.state, 0
 	failures := map[string]error{} // by the first keyspace of a set
-	for round := 0; round < maxLinkRounds && st.Level() >= fsm.LevelTurns; round++ {
+	for range maxLinkRounds {
 		for _, set := range v.tornSets(st) {
 			if first := set[0].Name; failures[first] == nil {
 				cuts++

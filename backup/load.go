@@ -21,8 +21,7 @@ type loader struct {
 	group string
 	// volumes is their [fsm.VolumeSet.LoadID].
 	volumes string
-	// load is nil at feature level 11, which has neither a rollback nor a load before the start.
-	load *fsm.VolumeLoad
+	load    *fsm.VolumeLoad
 	// node has them, and is as it was before the restore command began.
 	node *fsm.Node
 	// empty is the dump of an instance without data, if one was taken, and saved is that of the backup.
@@ -67,7 +66,7 @@ func (r *restorer) loadDump(ctx context.Context, group string) error {
 	return l.finish(ctx, i)
 }
 
-func (l *loader) isBeforeStart() bool { return l.load != nil && l.load.BeforeStart }
+func (l *loader) isBeforeStart() bool { return l.load.BeforeStart }
 
 // emptyVolumes returns volumes that nothing was loaded into yet.
 func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeSet, error) {
@@ -78,11 +77,9 @@ func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeS
 		return vs, nil
 	}
 
-	reset := fsm.ResetLoad{Group: group, Backup: r.backup.Summary.ID, BeforeStart: r.loadsBeforeStart(group), Files: hasFiles(r.backup, r.partOf(group))}
-	if r.cfg.Cluster.State().Level() >= fsm.LevelSafeguards {
-		reset.Attempt = r.attempt
-	}
-	res, err := r.propose(ctx, reset)
+	res, err := r.propose(ctx, fsm.ResetLoad{
+		Group: group, Backup: r.backup.Summary.ID, Attempt: r.attempt, BeforeStart: r.loadsBeforeStart(group), Files: hasFiles(r.backup, r.partOf(group)),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -186,12 +183,7 @@ var errUnconfirmed = errors.New("the cluster has not confirmed the end of its lo
 
 // finish routes the group. It succeeds also if only the response is lost.
 func (l *loader) finish(ctx context.Context, checked *fsm.Instance) error {
-	cmd := fsm.FinishLoad{Group: l.group, Volumes: l.volumes}
-	if l.load != nil {
-		cmd.Instance = checked.ID
-	}
-
-	_, failure := l.propose(ctx, cmd)
+	_, failure := l.propose(ctx, fsm.FinishLoad{Group: l.group, Volumes: l.volumes, Instance: checked.ID})
 	if failure == nil {
 		return nil
 	}

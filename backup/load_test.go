@@ -60,7 +60,7 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 		"a stop signal without a handler":          {program: program{abortsStop: "killed by signal TERM after 10s"}, failure: "did not shut down cleanly"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, fsm.NewestLevel, test.program, func(w *world) {
+			inWorld(t, test.program, func(w *world) {
 				report, err := w.restore(test.options)
 				if (err == nil) != (test.failure == "") || !strings.Contains(explain(err), test.failure) {
 					w.t.Fatalf("got %q, want %q", explain(err), test.failure)
@@ -82,23 +82,21 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 }
 
 func TestARestoreCommandMayEndItsProgram(t *testing.T) {
-	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
-		for reason, notes := range map[string]int{"exit status 0 after 2s": 0, "killed by signal KILL after 2s": 1} {
-			inWorld(t, level, program{restoresFile: true, savesOnStop: true, endsAs: reason}, func(w *world) {
-				report, err := w.restore(client.RestoreOptions{})
-				if err != nil || len(report.Notes) != notes {
-					w.t.Fatalf("level %d, %s: %+v, %v", level, reason, report, err)
-				}
+	for reason, notes := range map[string]int{"exit status 0 after 2s": 0, "killed by signal KILL after 2s": 1} {
+		inWorld(t, program{restoresFile: true, savesOnStop: true, endsAs: reason}, func(w *world) {
+			report, err := w.restore(client.RestoreOptions{})
+			if err != nil || len(report.Notes) != notes {
+				w.t.Fatalf("%s: %+v, %v", reason, report, err)
+			}
 
-				w.cutPower()
-				w.wantServed(savedRows)
-			})
-		}
+			w.cutPower()
+			w.wantServed(savedRows)
+		})
 	}
 }
 
 func TestAProgramThatDiesOfItsStopSignalGetsNoWarning(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, program{restoresFile: true, abortsStop: "killed by signal TERM after 10s"}, func(w *world) {
+	inWorld(t, program{restoresFile: true, abortsStop: "killed by signal TERM after 10s"}, func(w *world) {
 		if report, err := w.restore(client.RestoreOptions{}); err != nil || len(report.Notes) > 0 {
 			w.t.Errorf("%+v, %v", report, err)
 		}
@@ -106,7 +104,7 @@ func TestAProgramThatDiesOfItsStopSignalGetsNoWarning(t *testing.T) {
 }
 
 func TestASkippedDumpIsNotRestored(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		w.intercept = func(do func() error) error {
 			err := do()
 
@@ -130,7 +128,7 @@ func TestASkippedDumpIsNotRestored(t *testing.T) {
 }
 
 func TestARolledBackRestoreIsRepeatedOnlyWithAgain(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, redis, func(w *world) {
+	inWorld(t, redis, func(w *world) {
 		_, _ = w.restore(client.RestoreOptions{})
 		if _, err := w.restore(beforeStart); !strings.Contains(explain(err), "volume/db was rolled back") {
 			w.t.Errorf("without --again: %v", err)
@@ -150,7 +148,7 @@ func TestARolledBackRestoreIsRepeatedOnlyWithAgain(t *testing.T) {
 }
 
 func TestTheDumpCheckCanBeSkipped(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, redis, func(w *world) {
+	inWorld(t, redis, func(w *world) {
 		w.mu.Lock()
 		w.isGuarded = false
 		w.mu.Unlock()
@@ -162,27 +160,8 @@ func TestTheDumpCheckCanBeSkipped(t *testing.T) {
 	})
 }
 
-func TestARestoreInAHeldCluster(t *testing.T) {
-	inWorld(t, fsm.LevelOperations, sqlite, func(w *world) {
-		if _, err := w.restore(beforeStart); !strings.Contains(explain(err), "needs level 12; live data is unchanged") {
-			w.t.Errorf("before the start: %v", err)
-		}
-		if _, err := w.restore(client.RestoreOptions{}); err != nil {
-			w.t.Fatal(err)
-		}
-		w.wantServed(savedRows)
-	})
-
-	inWorld(t, fsm.LevelOperations, redis, func(w *world) {
-		if _, err := w.restore(client.RestoreOptions{}); !strings.Contains(explain(err), "skip-dump") {
-			w.t.Errorf("an empty database: %v", err)
-		}
-		w.wantServed("nothing")
-	})
-}
-
 func TestASlowRestoreIsNotRolledBack(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		w.intercept = func(do func() error) error {
 			async.Sleep(w.t.Context(), 20*time.Second)
 			return do()
@@ -195,7 +174,7 @@ func TestASlowRestoreIsNotRolledBack(t *testing.T) {
 
 // The next instance is healthy on what the disk has kept, and its dump is large enough.
 func TestARestoreInterruptedBetweenItsInstances(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		go func() {
 			for async.Sleep(w.t.Context(), 100*time.Millisecond) {
 				for _, i := range w.State().Instances.All() {
@@ -217,7 +196,7 @@ func TestARestoreInterruptedBetweenItsInstances(t *testing.T) {
 var errLost = fsm.Errorf(fsm.UnknownOutcome, "", "", "no response")
 
 func TestAnUnconfirmedFinishIsNoFailure(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		w.intercept = func(do func() error) error {
 			w.mu.Lock()
 			f := w.files[w.State().AttachedVolumes("db").LoadID()]
@@ -237,7 +216,7 @@ func TestAnUnconfirmedFinishIsNoFailure(t *testing.T) {
 }
 
 func TestTheLoadOfADeletedGroupIsRolledBack(t *testing.T) {
-	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+	inWorld(t, postgres, func(w *world) {
 		w.mu.Lock()
 		live := w.State().AttachedVolumes("db").DataID()
 		w.Must(fsm.CommitBackup{Backup: "b", Attempt: "dead", Loads: []fsm.PlannedLoad{{Group: "db", Replaces: live}}}, fsm.DeleteGroup{Group: "db"})
@@ -302,7 +281,7 @@ func TestARestoreInterruptedAtEachStep(t *testing.T) {
 
 // interrupt reports whether the restore has come as far as the step.
 func interrupt(t *testing.T, p program, o client.RestoreOptions, step int, fault func(*world, int, func() error) error) (isReached bool) {
-	inWorld(t, fsm.NewestLevel, p, func(w *world) {
+	inWorld(t, p, func(w *world) {
 		var calls atomic.Int64
 		w.intercept = func(do func() error) error {
 			since := int(calls.Add(1)) - 1 - step

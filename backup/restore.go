@@ -254,10 +254,9 @@ func obstacleOfAllNodes(st *fsm.State, g *fsm.Group, t *fsm.Template) (obstacle 
 func (r *restorer) commit(ctx context.Context) error {
 	summary := &r.backup.Summary
 	cmd := fsm.CommitBackup{
-		Backup: summary.ID, ClusterID: summary.ClusterID, Attempt: r.attempt, Again: r.options.Again, MinRevision: r.plan.minRevision,
+		Backup: summary.ID, ClusterID: summary.ClusterID, Attempt: r.attempt, Again: r.options.Again, Force: r.options.Force, MinRevision: r.plan.minRevision,
 		Keyspaces: len(r.plan.named(archive.Keyspace)), ReplacesState: slices.Contains(slices.Concat(r.options.Replace, r.options.Only), archive.State),
 	}
-	cmd.Force = r.options.Force && r.live.Level() >= fsm.LevelProducts
 	for _, group := range r.plan.named(archive.Volume) {
 		vs, _ := r.live.VolumeSets.Get(group)
 		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{

@@ -82,20 +82,12 @@ type Service struct{ cfg Config }
 // New returns the service of a node.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }
 
-// currentState returns a strong state of a cluster whose nodes all know backups.
+// currentState returns a strong state, within the time of one call.
 func (s *Service) currentState(ctx context.Context) (*fsm.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	st, err := s.cfg.Cluster.StrongState(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if st.Level() < fsm.LevelOperations {
-		return nil, fsm.Errorf(fsm.Unavailable, "cluster", "", "is at feature level %d, but backups need level %d", st.Level(), fsm.LevelOperations).
-			WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
-	}
-	return st, nil
+	return s.cfg.Cluster.StrongState(ctx)
 }
 
 // propose makes one of the many writes of a request, so it cannot have the request's ID.

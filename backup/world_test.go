@@ -96,7 +96,7 @@ type world struct {
 }
 
 // inWorld begins with a backup of savedRows, and an instance that serves liveRows.
-func inWorld(t *testing.T, level int, p program, test func(*world)) {
+func inWorld(t *testing.T, p program, test func(*world)) {
 	group := dbGroup
 	if p.hasFiles {
 		needSavedStream(t)
@@ -115,7 +115,7 @@ func inWorld(t *testing.T, level int, p program, test func(*world)) {
 		if p.stopTakes > 0 {
 			template.Template.Stop = &fsm.Stop{Timeout: fsm.Duration(p.stopTakes)}
 		}
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, template, group)
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, template, group)
 		w.Node(fsm.Node{Name: "n1"})
 
 		ctx, cancel := context.WithCancel(t.Context())

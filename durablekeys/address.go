@@ -45,25 +45,25 @@ const (
 // plainCharacters are those that no client encodes, decodes or trims.
 const plainCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
-// AppendPath appends the path of the address at a feature level: "/EPOCH/k-KEY", with "EPOCH-ALARM" for an alarm.
+// AppendPath appends the path of the address: "/EPOCH/k-KEY", with "EPOCH-ALARM" for an alarm.
 //
 // A key that has other than plain characters is "b-" and its base64url, because a client that encodes a "%" again would
-// reach another key. Below [fsm.LevelTurns] it is percent-encoded: the owner's node may know only that form.
-func (a Address) AppendPath(b []byte, level int) []byte {
+// reach another key.
+func (a Address) AppendPath(b []byte) []byte {
 	b = strconv.AppendUint(append(b, '/'), a.Epoch, 10)
 	if a.Alarm != 0 {
 		b = strconv.AppendUint(append(b, '-'), a.Alarm, 10)
 	}
 
-	if level < fsm.LevelTurns || isPlain(a.Key) {
-		return append(append(b, "/"+percentMark...), url.PathEscape(a.Key)...)
+	if isPlain(a.Key) {
+		return append(append(b, "/"+percentMark...), a.Key...)
 	}
 	return base64.RawURLEncoding.AppendEncode(append(b, "/"+base64Mark...), []byte(a.Key))
 }
 
 func isPlain(key string) bool { return strings.TrimLeft(key, plainCharacters) == "" }
 
-// ParsePath is the inverse of [Address.AppendPath] at any level. It takes the path as it was sent, with its percent-encoding.
+// ParsePath is the inverse of [Address.AppendPath]. It takes the path as it was sent, and decodes percent-encoding after "k-".
 func ParsePath(path string) (Address, error) {
 	rest, hasPrefix := strings.CutPrefix(path, "/")
 	numbers, segment, _ := strings.Cut(rest, "/")

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 var awkwardKeys = []string{
@@ -16,16 +15,14 @@ var awkwardKeys = []string{
 
 func TestAPathSurvivesAClient(t *testing.T) {
 	const base = "http://127.0.0.1" + durablekeys.StatePrefix
-	for _, level := range []int{fsm.LevelStateful, fsm.LevelTurns} {
-		for _, key := range awkwardKeys {
-			for _, want := range []durablekeys.Address{{Key: key, Epoch: 7}, {Key: key, Epoch: 7, Alarm: 3}} {
-				sent, err := url.Parse(base + string(want.AppendPath(nil, level)))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if got, err := durablekeys.ParsePath(strings.TrimPrefix(sent.ResolveReference(sent).EscapedPath(), durablekeys.StatePrefix)); got != want || err != nil {
-					t.Errorf("%s: got %+v, %v", sent, got, err)
-				}
+	for _, key := range awkwardKeys {
+		for _, want := range []durablekeys.Address{{Key: key, Epoch: 7}, {Key: key, Epoch: 7, Alarm: 3}} {
+			sent, err := url.Parse(base + string(want.AppendPath(nil)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := durablekeys.ParsePath(strings.TrimPrefix(sent.ResolveReference(sent).EscapedPath(), durablekeys.StatePrefix)); got != want || err != nil {
+				t.Errorf("%s: got %+v, %v", sent, got, err)
 			}
 		}
 	}
@@ -34,25 +31,27 @@ func TestAPathSurvivesAClient(t *testing.T) {
 func TestAPathHasNothingToEncodeOrNormalize(t *testing.T) {
 	plain := regexp.MustCompile(`^/7-3/[\w-]+$`)
 	for _, key := range awkwardKeys {
-		if path := (durablekeys.Address{Key: key, Epoch: 7, Alarm: 3}).AppendPath(nil, fsm.LevelTurns); !plain.Match(path) {
+		if path := (durablekeys.Address{Key: key, Epoch: 7, Alarm: 3}).AppendPath(nil); !plain.Match(path) {
 			t.Errorf("%.40q has the path %.40s", key, path)
 		}
 	}
 }
 
+// A program that outlives an upgrade may still have such a path.
+func TestAPercentEncodedPathIsRead(t *testing.T) {
+	if got, err := durablekeys.ParsePath("/7/k-two%20words"); got != (durablekeys.Address{Key: "two words", Epoch: 7}) || err != nil {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 // Nodes of different releases write and read these paths.
 func TestPathsKeepTheirForms(t *testing.T) {
-	for _, c := range []struct {
-		key, path string
-		level     int
-	}{
-		{"two words", "/7/k-two%20words", fsm.LevelStateful},
-		{"two words", "/7/b-dHdvIHdvcmRz", fsm.LevelTurns},
-		{"b-dHdvIHdvcmRz", "/7/k-b-dHdvIHdvcmRz", fsm.LevelStateful},
-		{"b-dHdvIHdvcmRz", "/7/k-b-dHdvIHdvcmRz", fsm.LevelTurns},
+	for _, c := range []struct{ key, path string }{
+		{"two words", "/7/b-dHdvIHdvcmRz"},
+		{"b-dHdvIHdvcmRz", "/7/k-b-dHdvIHdvcmRz"},
 	} {
 		want := durablekeys.Address{Key: c.key, Epoch: 7}
-		if got := want.AppendPath(nil, c.level); string(got) != c.path {
+		if got := want.AppendPath(nil); string(got) != c.path {
 			t.Errorf("%+v: got %s", c, got)
 		}
 		if got, err := durablekeys.ParsePath(c.path); got != want || err != nil {

@@ -74,7 +74,7 @@ type Counts struct {
 	PausedKeys int `json:"pausedKeys,omitempty"`
 	// Tasks includes those whose results have not taken effect yet.
 	Tasks int `json:"tasks,omitempty"`
-	// Receipts and MessageBytes are about the memory of those entries. Release 0.7.0 leaves them out.
+	// Receipts and MessageBytes are about the memory of those entries.
 	Receipts     Size `json:"receipts,omitzero"`
 	MessageBytes int  `json:"messageBytes,omitempty"`
 }

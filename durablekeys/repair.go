@@ -39,13 +39,13 @@ const (
 	CancelAlarm Action = "cancel-alarm"
 	// RetryMessages makes the key's failing messages due now, also those that are parked.
 	RetryMessages Action = "retry-messages"
-	// DiscardMessages deletes waiting messages. From feature level 16, none of them takes effect after its success.
+	// DiscardMessages deletes waiting messages. None of them takes effect after its success.
 	DiscardMessages Action = "discard-messages"
-	// Pause holds the scheduled work that a key would get, until Resume. Both need feature level 16.
+	// Pause holds the scheduled work that a key would get, until Resume.
 	Pause Action = "pause"
 	// Resume ends a pause.
 	Resume Action = "resume"
-	// RetryTasks makes the tasks and results due that wait after a failure. It needs feature level 16, as the next two do.
+	// RetryTasks makes the tasks and results due that wait after a failure.
 	RetryTasks Action = "retry-tasks"
 	// CancelTasks ends tasks with the error "cancelled".
 	CancelTasks Action = "cancel-tasks"
@@ -92,7 +92,7 @@ type Repaired struct {
 	Err error
 }
 
-// Repairer changes durable keys for operators. It needs feature level 15.
+// Repairer changes durable keys for operators.
 type Repairer interface {
 	Sizer
 	// Repair makes repairs of different keys in a group's data. Each succeeds or fails on its own.

@@ -56,7 +56,7 @@ type KeyRange struct {
 	Only               KeyFilter
 }
 
-// Sizer measures receipts and waiting messages, and frees the memory of receipts. It needs feature level 16.
+// Sizer measures receipts and waiting messages, and frees the memory of receipts.
 type Sizer interface {
 	// Measure returns the first keys of a range that have receipts or waiting messages, and whether there are more.
 	Measure(ctx context.Context, data *fsm.Keyspace, keys KeyRange, limit int) (list []KeySizes, hasMore bool, err error)

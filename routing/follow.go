@@ -44,11 +44,11 @@ func Follow(ctx context.Context, c Cluster, use func(*fsm.State)) {
 
 // concerns reports whether a change set has changed what is routed: a service
 // or its endpoints (whose index then moves), the keys of the session cookies,
-// the zones and weights of nodes, maintenance, the versions that a rollout compares, passwords, shard maps, or the feature level.
+// the zones and weights of nodes, maintenance, the versions that a rollout compares, passwords, or shard maps.
 func concerns(set fsm.ChangeSet) bool {
 	for _, c := range set.Changes {
 		switch c.Table {
-		case fsm.TableServiceIndexes, fsm.TableNodes, fsm.TableSessionKeys, fsm.TableRollouts, fsm.TableMaintenances, fsm.TableSecrets, fsm.TableClusters,
+		case fsm.TableServiceIndexes, fsm.TableNodes, fsm.TableSessionKeys, fsm.TableRollouts, fsm.TableMaintenances, fsm.TableSecrets,
 			fsm.TableKeyspaces, fsm.TableShards:
 			return true
 		}

@@ -78,9 +78,6 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 		c.lacksPublic = c.lacksPublic || n.Traffic != "" || n.HTTP != "" || n.HTTPS != ""
 		c.lacksInternal = c.lacksInternal || n.PrivateInstances != nil // every node that reports it has these listeners
 	}
-	if s.Level() < fsm.LevelAutoscaling { // the proxies of an older release report only on instances
-		c.lacksPublic = c.lacksPublic && !allAnswered
-	}
 	return c
 }
 

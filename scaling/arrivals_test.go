@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -47,7 +46,7 @@ func TestAMissingMetricNamesWhatArrives(t *testing.T) {
 		"the metric, and on": {"web/jobs/", "web/jobs/ web/job/", false, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, fsm.NewestLevel)
+			c := threeInstances(t)
 			c.must(t, policyOn("jobs", "", ""), policyOn("tasks", "", ""))
 
 			store := scaling.NewStore("n1", scaling.StoreLimits{})

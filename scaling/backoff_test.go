@@ -90,18 +90,16 @@ func TestTrials(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
 	for _, k := range []struct {
 		name   string
-		level  int
 		broken time.Duration
 		// The longest time without a launch while nothing works, and until the
 		// first and the last instance run when it works again.
 		gap, first, all time.Duration
 	}{
-		{"killed a few times", fsm.LevelTruth, 40 * time.Second, 10 * time.Second, 10 * time.Second, 41 * time.Second},
-		{"broken for an hour", fsm.LevelTruth, time.Hour, time.Minute, time.Minute, 91 * time.Second},
-		{"some nodes do not know trials", fsm.LevelFirst, time.Hour, 5 * time.Minute, 5 * time.Minute, 5 * time.Minute},
+		{"killed a few times", 40 * time.Second, 10 * time.Second, 10 * time.Second, 41 * time.Second},
+		{"broken for an hour", time.Hour, time.Minute, time.Minute, 91 * time.Second},
 	} {
 		t.Run(k.name, func(t *testing.T) {
-			s := &scene{cluster: newClusterAt(k.level), t: t, id: newIDs()}
+			s := &scene{cluster: newCluster(), t: t, id: newIDs()}
 			s.fleet(t)
 			s.must(t, group("web", 5, 1, 8))
 			launched, _ := s.play(k.broken, false)
@@ -110,10 +108,10 @@ func TestTrials(t *testing.T) {
 				longest = max(longest, at-launched[n])
 			}
 			// A pass is made every second.
-			if longest > k.gap+time.Second || (k.level == fsm.LevelFirst && longest < k.gap) {
+			if longest > k.gap+time.Second {
 				t.Errorf("%s without a launch, want %s", longest, k.gap)
 			}
-			launched, full := s.play(6*time.Minute, true)
+			launched, full := s.play(3*time.Minute, true)
 			if len(launched) != 5 || launched[0] > k.first || full > k.all {
 				t.Errorf("launched after %v, want the first within %s and all within %s", launched, k.first, k.all)
 			}

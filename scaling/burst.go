@@ -38,10 +38,6 @@ func (r *run) watchBursts(ctx context.Context, until time.Time) {
 
 // watchesBursts reports whether any group could react to a burst.
 func watchesBursts(s *fsm.State) bool {
-	if s.Level() < fsm.LevelOperations {
-		return false
-	}
-
 	for _, p := range s.Policies.All() {
 		g, ok := s.Groups.Get(p.Group)
 		if ok && g.Service != nil && policy.ReactsToBursts(p) {
@@ -100,10 +96,6 @@ func (c *census) isConnected() bool {
 
 // slowScaleIn returns why the group keeps the longest shrink window; see [fsm.Observation.SlowScaleIn].
 func (c *census) slowScaleIn(s *fsm.State) string {
-	if s.Level() < fsm.LevelOperations {
-		return ""
-	}
-
 	service := c.group.Service
 	if service != nil && (service.Stickiness.Strategy == fsm.StickyTable || service.Stickiness.Strategy == fsm.StickyHash) {
 		return fsm.SlowForSessions

@@ -28,8 +28,8 @@ func (a *arriving) CollectDemand(context.Context) map[string]fsm.Burst {
 }
 
 // startOnRequests runs a group of two that scales on requests, until half a second after an evaluation.
-func startOnRequests(t *testing.T, level int) (*cluster, *arriving) {
-	c, demand := newClusterAt(level), &arriving{}
+func startOnRequests(t *testing.T) (*cluster, *arriving) {
+	c, demand := newCluster(), &arriving{}
 	c.fleet(t)
 	c.must(t, routed(group("web", 2, 2, 40)), fsm.PutPolicy{Policy: policy.DefaultSet("web", "requests", 100)[0]})
 	demand.rate.Store(100)
@@ -42,7 +42,7 @@ func startOnRequests(t *testing.T, level int) (*cluster, *arriving) {
 
 func TestBurstGrowsAGroupWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, demand := startOnRequests(t, fsm.NewestLevel)
+		c, demand := startOnRequests(t)
 		if n := c.proposed("RecordRound"); n != 5 {
 			t.Errorf("%d rounds in 20 s without a burst, want 5", n)
 		}
@@ -69,15 +69,6 @@ func TestBurstGrowsAGroupWithinASecond(t *testing.T) {
 		elapse(time.Minute)
 		if size := c.memory().Last.To; size > 3 {
 			t.Errorf("two minutes after the burst the size is %d", size)
-		}
-	})
-}
-
-func TestNoBurstsDuringAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, demand := startOnRequests(t, fsm.LevelOperations-1)
-		if n, window := demand.polls.Load(), c.memory().Last.ShrinkWindow.Std(); n != 0 || window < 10*time.Minute {
-			t.Errorf("%d looks for a burst, and a window of %s", n, window)
 		}
 	})
 }

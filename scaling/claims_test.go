@@ -222,23 +222,6 @@ func TestCapacityIsNotTakenInVain(t *testing.T) {
 		}
 		f.expectDisplacements(1)
 	})
-
-	t.Run("before the upgrade", func(t *testing.T) {
-		f := newFullFleet(t)
-		f.cluster = newClusterAt(fsm.LevelCanaries)
-		f.Clock = func() time.Time { return f.now }
-		f.addNode("n1", 8, 4096)
-		f.create(fsm.Group{Name: "pay", MinSize: 1})
-		f.settle()
-		f.addNode("n2", 8, 4096)
-		f.create(fsm.Group{Name: "batch", Desired: 1})
-		f.settle()
-		f.setNode("n1", false)
-		f.expect(map[string]int{"pay": 0, "batch": 1})
-
-		f.must(t, fsm.RaiseLevel{To: fsm.LevelOperations})
-		f.expect(map[string]int{"pay": 1, "batch": 0})
-	})
 }
 
 func TestCapacityOfARolloutCountsFromItsBase(t *testing.T) {

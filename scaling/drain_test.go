@@ -12,20 +12,19 @@ import (
 func TestDrainAtTheMaximum(t *testing.T) {
 	stopFirst := fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
 	for name, c := range map[string]struct {
-		level, size int
-		update      fsm.Update
+		size   int
+		update fsm.Update
 		// mostActive, mostLiving and leastHealthy are the extremes during the drain.
 		mostActive, mostLiving, leastHealthy int
 	}{
-		"one instance":             {fsm.LevelOperations, 1, fsm.Update{}, 2, 2, 1},
-		"a quarter at a time":      {fsm.LevelOperations, 8, fsm.Update{}, 10, 10, 8},
-		"no more than it replaces": {fsm.LevelOperations, 2, fsm.Update{MaxSurge: new(5)}, 4, 4, 2},
-		"a singleton":              {fsm.LevelOperations, 1, stopFirst, 1, 1, 0},
-		"without a surge":          {fsm.LevelOperations, 8, stopFirst, 8, 8, 6},
-		"an older cluster":         {fsm.LevelCanaries, 1, fsm.Update{}, 1, 2, 0},
+		"one instance":             {1, fsm.Update{}, 2, 2, 1},
+		"a quarter at a time":      {8, fsm.Update{}, 10, 10, 8},
+		"no more than it replaces": {2, fsm.Update{MaxSurge: new(5)}, 4, 4, 2},
+		"a singleton":              {1, stopFirst, 1, 1, 0},
+		"without a surge":          {8, stopFirst, 8, 8, 6},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &scene{cluster: newClusterAt(c.level), t: t, id: newIDs()}
+			s := &scene{cluster: newCluster(), t: t, id: newIDs()}
 			g := group("web", c.size, c.size, c.size)
 			g.Group.Update = c.update
 			s.setUp(node("n1", "a", 16), template("app", 1), g)

@@ -21,9 +21,9 @@ func schedule(name string, floor int, ceiling *int, mode fsm.PolicyMode) fsm.Put
 
 // sizesThrough returns the sizes of a group that begins with 2 instances. The autoscaler runs for a minute after each
 // step, and at last until the periods are over. It also returns the cause of the last change.
-func sizesThrough(t *testing.T, level int, steps [][]fsm.Command) (sizes, cause string) {
+func sizesThrough(t *testing.T, steps [][]fsm.Command) (sizes, cause string) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterAt(level)
+		c := newCluster()
 		c.must(t, node("n1", "a", 16), template("app", 0), group("web", 2, 0, 9))
 		c.must(t, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})) // plans need a key
 		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) { return nil, nil }), 1))
@@ -101,20 +101,14 @@ func TestChangingAScheduleEndsItsPeriod(t *testing.T) {
 		"another schedule":        {[]step{{day, schedule("q", 4, nil, "")}, {remove}}, "[6 4 2]"},
 		"a suspended group":       {[]step{{night}, {suspend(""), remove}, {fsm.ResumeScaling{Group: "web"}}}, "[0 0 2 2]"},
 	} {
-		if got, cause := sizesThrough(t, fsm.LevelProducts, k.steps); got != k.want {
+		if got, cause := sizesThrough(t, k.steps); got != k.want {
 			t.Errorf("%s: the sizes are %s, want %s; the last cause is %q", name, got, k.want, cause)
 		}
 	}
 
 	deletion := []step{{night}, {remove}}
-	_, cause := sizesThrough(t, fsm.LevelProducts, deletion)
+	_, cause := sizesThrough(t, deletion)
 	if !strings.HasSuffix(cause, "from 0 to 2: p was changed or deleted, and the size before its period was 2") {
 		t.Errorf("the cause is %q", cause)
-	}
-	if got, _ := sizesThrough(t, fsm.LevelTurns, deletion); got != "[0 0 0]" {
-		t.Errorf("beside release 0.7.0 the sizes are %s", got)
-	}
-	if got, _ := sizesThrough(t, fsm.LevelTurns, []step{{night}, {scale(0)}}); got != "[0 0 2]" {
-		t.Errorf("beside release 0.7.0, naming the present size makes the sizes %s", got)
 	}
 }

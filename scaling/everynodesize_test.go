@@ -11,7 +11,7 @@ import (
 // everyNodeCluster has a group logs on the nodes n1 and n2, which have the label role=worker, and not on n3.
 func everyNodeCluster() (*fsmtest.Cluster, fsm.Group) {
 	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.Must(nodeWithRole("n1", "worker"), nodeWithRole("n2", "worker"), nodeWithRole("n3", "db"))
 
 	g := fsm.Group{Name: "logs", Template: "logs", MinSize: 7, EveryNode: true, NodeLabels: map[string]string{"role": "worker"}}

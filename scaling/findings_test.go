@@ -37,7 +37,7 @@ func TestFindingsSumTheProxiesOfOneComparison(t *testing.T) {
 	for behind, want := range []canary.Harm{canary.HarmProven, canary.HarmProven, canary.HarmProven, canary.HarmLikely} {
 		synctest.Test(t, func(t *testing.T) {
 			c := fsmtest.New()
-			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 			c.Group("web", &fsm.Service{})
 			c.BeginRollout("web")
 			s := c.State()
@@ -78,7 +78,7 @@ func TestFindingsAreInDoubtWhileANodeIsSilent(t *testing.T) {
 	for silent := range 2 {
 		synctest.Test(t, func(t *testing.T) {
 			c := fsmtest.New()
-			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations}, node("n8", "a", 1), node("n9", "a", 1))
+			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, node("n8", "a", 1), node("n9", "a", 1))
 			c.Group("web", &fsm.Service{})
 			c.BeginRollout("web")
 

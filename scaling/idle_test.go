@@ -49,7 +49,7 @@ func TestSessionLoadsAreNoCustomMetrics(t *testing.T) {
 		"@sessionRequests": "", "@sessionConcurrency": "", "backlog": "the group gets backlog, which no policy uses",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, fsm.LevelProducts)
+			c := threeInstances(t)
 			c.must(t, policyOn("jobs", "", ""))
 			collect := fixed(func() ([]scaling.MetricSample, error) {
 				return []scaling.MetricSample{{Node: "n1", Group: "web", Instance: "i1", Metric: metric, Value: 3, At: time.Now()}}, nil
@@ -65,25 +65,22 @@ func TestSessionLoadsAreNoCustomMetrics(t *testing.T) {
 	}
 }
 
-// Nodes of release 0.7.0 could not decode a round with the newer fields.
-func TestPinnedLoadWaitsForItsLevel(t *testing.T) {
+func TestPinnedLoadIsObserved(t *testing.T) {
 	samples := "n1 n2 n1/@proxy/@deliveryTimeouts=1" + sessionLoad("n1", "i1", "66", "30") + sessionLoad("n1", "i2", "0", "0")
-	for level, isNew := range map[int]bool{fsm.LevelTurns: false, fsm.LevelProducts: true} {
-		synctest.Test(t, func(t *testing.T) {
-			c, web := threeInstances(t, level), routed(group("web", 3, 0, 9))
-			web.Group.Service.Stickiness.Strategy = fsm.StickyTable
-			c.must(t, web)
-			o := c.observe(t, literal{}, fsm.Observation{}, samples)
-			if (o.Idle == 1) != isNew || o.Sticky != isNew || o.DeliveryTimeouts != isNew || (c.State().BasisOf(&web.Group).MaxRules == 3) == isNew {
-				t.Errorf("level %d: %+v", level, o)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		c, web := threeInstances(t), routed(group("web", 3, 0, 9))
+		web.Group.Service.Stickiness.Strategy = fsm.StickyTable
+		c.must(t, web)
+		o := c.observe(t, literal{}, fsm.Observation{}, samples)
+		if o.Idle != 1 || !o.Sticky || !o.DeliveryTimeouts {
+			t.Errorf("the observation is %+v", o)
+		}
 
-			c = ownersOfRooms(t, level)
-			c.must(t, fsm.PlanShards{Term: 1, Keyspace: "rooms", Plans: []fsm.ShardPlan{{Shard: 1, To: "i1"}, {Shard: 2, To: "i2"}}})
-			c.must(t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Shards: roomShards, Owners: "web", Frozen: true}})
-			if got := c.observe(t, literal{}, fsm.Observation{}, "n1").Shards.FrozenOwners; (isNew && got != 2) || (!isNew && got != 0) {
-				t.Errorf("level %d: the frozen map has %d owners", level, got)
-			}
-		})
-	}
+		c = ownersOfRooms(t)
+		c.must(t, fsm.PlanShards{Term: 1, Keyspace: "rooms", Plans: []fsm.ShardPlan{{Shard: 1, To: "i1"}, {Shard: 2, To: "i2"}}})
+		c.must(t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Shards: roomShards, Owners: "web", Frozen: true}})
+		if got := c.observe(t, literal{}, fsm.Observation{}, "n1").Shards.FrozenOwners; got != 2 {
+			t.Errorf("the frozen map has %d owners", got)
+		}
+	})
 }

@@ -42,9 +42,6 @@ func (w *LaunchWatcher) Run(ctx context.Context, term uint64) error {
 		if err := superseded(s, term); err != nil {
 			return err
 		}
-		if s.Level() < fsm.LevelOperations {
-			continue
-		}
 
 		var overdue map[string][]string
 		overdue, firstSeen = overdueLaunches(s, firstSeen, time.Now())

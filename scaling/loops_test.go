@@ -140,24 +140,9 @@ func TestLoopsEndWithTheirTerm(t *testing.T) {
 // TestCrashLoop measures the launches of a group that cannot start, in
 // virtual time: by their number and by the gaps between them.
 func TestCrashLoop(t *testing.T) {
-	doubling := func(k int) (lowest, highest time.Duration) {
-		d := min(time.Second<<min(k, 20), 5*time.Minute)
-		return d, d
-	}
-	t.Run("without trials", func(t *testing.T) { testCrashLoop(t, fsm.LevelFirst, doubling, 16, 21) })
-	t.Run("with trials", func(t *testing.T) {
-		testCrashLoop(t, fsm.NewestLevel, func(k int) (lowest, highest time.Duration) {
-			if k < 10 { // failures so far
-				return time.Second, 10 * time.Second
-			}
-			return time.Second, time.Minute
-		}, 60, 31)
-	})
-}
-
-func testCrashLoop(t *testing.T, level int, wanted func(k int) (lowest, highest time.Duration), least, rows int) {
+	const least, rows = 60, 31
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterAt(level)
+		c := newCluster()
 		c.fleet(t)
 		c.must(t, group("web", 1, 1, 10))
 		var launched []time.Time
@@ -183,8 +168,12 @@ func testCrashLoop(t *testing.T, level int, wanted func(k int) (lowest, highest 
 			gaps = append(gaps, launched[k+1].Sub(launched[k]).Truncate(time.Second))
 		}
 		for k, gap := range gaps {
-			if lowest, highest := wanted(k); gap < lowest || gap > highest+time.Second {
-				t.Errorf("gap %d is %s, want %s to %s; all: %v", k+1, gap, lowest, highest, gaps)
+			highest := time.Minute
+			if k < 10 { // failures so far
+				highest = 10 * time.Second
+			}
+			if gap < time.Second || gap > highest+time.Second {
+				t.Errorf("gap %d is %s, want 1s to %s; all: %v", k+1, gap, highest, gaps)
 			}
 		}
 		if len(gaps) < least || len(gaps) > 2*least {

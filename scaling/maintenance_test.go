@@ -40,7 +40,7 @@ func TestCanaryWaitsForTheEndOfMaintenance(t *testing.T) {
 // The idle time of a maintenance must not count towards the scale-in window either.
 func TestMaintenanceHoldsTheSize(t *testing.T) {
 	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.Group("web", &fsm.Service{})
 	c.Must(fsm.SetDesired{Group: "web", To: 5}, fsm.StartMaintenance{Group: "web"},
 		fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "cpu", Target: 60}})

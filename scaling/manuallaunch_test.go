@@ -62,18 +62,14 @@ func TestPlacementsRaceWithALaunchByHand(t *testing.T) {
 	}
 }
 
-// Nodes of an older release do not know the condition of a placement.
-func TestPlacementsHaveAConditionFromItsLevelOn(t *testing.T) {
-	for level, hasCondition := range map[int]bool{fsm.LevelOperations: false, fsm.LevelSafeguards: true} {
-		s := &scene{cluster: newClusterAt(level), t: t, id: newIDs()}
-		s.fleet(t)
-		s.setUp(group("web", 0, 0, 5))
-		s.must(t, fsm.SetDesired{Group: "web", To: 1})
+func TestPlacementsHaveACondition(t *testing.T) {
+	s := &scene{cluster: newCluster(), t: t, id: newIDs()}
+	s.fleet(t)
+	s.setUp(group("web", 0, 0, 5))
+	s.must(t, fsm.SetDesired{Group: "web", To: 1})
 
-		plan := s.plan(0)
-		launch := plan.Commands()[0].(fsm.LaunchInstances).Launches[0]
-		if (launch.ChosenAt != 0) != hasCondition {
-			t.Errorf("level %d: the placement is %+v", level, launch)
-		}
+	plan := s.plan(0)
+	if launch := plan.Commands()[0].(fsm.LaunchInstances).Launches[0]; launch.ChosenAt == 0 {
+		t.Errorf("the placement is %+v", launch)
 	}
 }

@@ -58,12 +58,8 @@ func (r *run) gather(ctx context.Context) observer {
 	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
 	in.state = s
 	r.surplus = r.surplus.carry(s, in.collection)
-	if s.Level() >= fsm.LevelOperations { // earlier levels cannot record that a reading is repeated
-		in.repeated = r.pushed.complete(s, in.collection, in.now)
-	}
-	if s.Level() >= fsm.LevelApplications {
-		r.shared.repeat(in)
-	}
+	in.repeated = r.pushed.complete(s, in.collection, in.now)
+	r.shared.repeat(in)
 	for name, n := range s.Nodes.All() {
 		in.nodeWeights[name] = float64(n.Weight())
 	}
@@ -124,31 +120,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 	if r.weights > float64(r.serving) {
 		o.Weight = policy.Round(r.weights / float64(r.serving))
 	}
-	dropNewerFields(&o, s.Level())
 	return o
-}
-
-// dropNewerFields removes from an observation what the nodes of a feature level could not decode.
-func dropNewerFields(o *fsm.Observation, level int) {
-	if level < fsm.LevelProducts {
-		o.Sticky, o.Idle, o.DeliveryTimeouts = false, 0, false
-	}
-
-	if level < fsm.LevelStateful {
-		o.Starting, o.Shards = 0, fsm.RoutedShards{}
-		for k := range o.Readings {
-			r := &o.Readings[k]
-			r.Newest, r.Others = 0, 0
-		}
-	}
-
-	if level < fsm.LevelApplications {
-		o.Connected = false
-		for k := range o.Readings {
-			r := &o.Readings[k]
-			r.Shared, r.Saturated, r.Every = false, false, 0
-		}
-	}
 }
 
 // markSaturation marks cpu that may be at its ceiling. A single thread reaches that at 50% of two cores.

@@ -56,11 +56,6 @@ func TestOverlapIsNotForEveryGroup(t *testing.T) {
 		"no rollback": {change: func(g *fsm.Group) { g.Update.AutoRollback = new(false) }},
 		"no finding":  {before: func(w *world) { w.proxies = nil }},
 		"doubt":       {before: func(w *world) { w.proxies.override = func(f *canary.Finding) { f.Doubtful = true } }},
-		"level 11": {before: func(w *world) {
-			w.cluster = newClusterAt(fsm.LevelOperations)
-			w.Clock = func() time.Time { return w.now }
-			w.fleet(w.t)
-		}},
 		"shards": {after: func(w *world) {
 			w.must(w.t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Owners: "web", Shards: 4}})
 		}},

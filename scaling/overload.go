@@ -14,10 +14,6 @@ const (
 
 // observeOverload adds what a trial is judged by, whichever metrics the policies use.
 func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
-	if s.Level() < fsm.LevelOperations {
-		return
-	}
-
 	var completed, timedOut float64
 	for _, m := range c.samples {
 		switch {

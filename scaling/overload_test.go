@@ -20,36 +20,32 @@ func TestUndoneTrialIsRecorded(t *testing.T) {
 		return append(list, scaling.MetricSample{Node: "n1", Instance: scaling.FromProxy}, scaling.MetricSample{Group: "web", Metric: "cpu", Value: 5, At: time.Now()}), nil
 	})
 
-	for level, want := range map[int]string{
-		fsm.LevelOperations:     "scale in from 2 to 1: trial undone: throughput was 20 requests/s with 1 instance and 20 requests/s with 2 instances",
-		fsm.LevelOperations - 1: "",
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newClusterAt(level)
-			c.must(t, node("n1", "a", 16), template("app", 0), routed(group("web", 1, 1, 5)), tracking("web", "load", fsm.PolicyTarget, "cpu"))
-			c.Run("web", "i1", "n1", "127.0.0.1:1", fsm.Healthy)
+	const want = "scale in from 2 to 1: trial undone: throughput was 20 requests/s with 1 instance and 20 requests/s with 2 instances"
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.must(t, node("n1", "a", 16), template("app", 0), routed(group("web", 1, 1, 5)), tracking("web", "load", fsm.PolicyTarget, "cpu"))
+		c.Run("web", "i1", "n1", "127.0.0.1:1", fsm.Healthy)
 
-			for term := uint64(1); term <= 8; term++ {
-				c.SetTerm(term)
-				ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
-				_ = scaling.NewAutoscaler(scaling.AutoscalerConfig{}, c, samples).Run(ctx, term)
-				cancel()
+		for term := uint64(1); term <= 8; term++ {
+			c.SetTerm(term)
+			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
+			_ = scaling.NewAutoscaler(scaling.AutoscalerConfig{}, c, samples).Run(ctx, term)
+			cancel()
 
-				if g, _ := c.State().Groups.Get("web"); g.Desired == 2 && term == 1 {
-					c.Run("web", "i2", "n1", "127.0.0.1:2", fsm.Healthy)
-				}
+			if g, _ := c.State().Groups.Get("web"); g.Desired == 2 && term == 1 {
+				c.Run("web", "i2", "n1", "127.0.0.1:2", fsm.Healthy)
 			}
+		}
 
-			got := ""
-			for _, a := range c.State().Activities.Prefix("web/") {
-				if a.Type == fsm.ActivityScaled {
-					got = a.Cause
-				}
+		got := ""
+		for _, a := range c.State().Activities.Prefix("web/") {
+			if a.Type == fsm.ActivityScaled {
+				got = a.Cause
 			}
-			if !strings.HasPrefix(got, want) || (want == "" && got != "") {
-				t.Errorf("level %d: the last resize is %q, want %q", level, got, want)
-			}
-			replayed(t, c)
-		})
-	}
+		}
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("the last resize is %q, want %q", got, want)
+		}
+		replayed(t, c)
+	})
 }

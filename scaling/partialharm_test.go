@@ -155,7 +155,7 @@ func TestWatchWaitsForANewLeadersProblems(t *testing.T) {
 func TestProblemsAreGatheredOnlyWhileVersionsAreCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fsmtest.New()
-		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		c.Group("web", &fsm.Service{})
 		diagnose := func(context.Context) map[string][]scaling.Problem { return map[string][]scaling.Problem{"web": {{}}} }
 		r := scaling.NewReconciler(scaling.ReconcilerConfig{Problems: diagnose}, c, nil)

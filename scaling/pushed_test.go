@@ -34,8 +34,8 @@ func (c collectorOf) Collect(_ context.Context, within time.Duration) ([]scaling
 func (collectorOf) CollectDemand(context.Context) map[string]fsm.Burst { return nil }
 
 // threeInstances is a cluster at a level whose group web has i1, i2 and i3, all warm.
-func threeInstances(t *testing.T, level int) *cluster {
-	c := newClusterAt(level)
+func threeInstances(t *testing.T) *cluster {
+	c := newCluster()
 	c.must(t, node("n1", "", 16), template("app", 0), group("web", 3, 1, 9))
 	for _, id := range []string{"i1", "i2", "i3"} {
 		c.Run("web", id, "n1", fsmtest.Address, fsm.Healthy)
@@ -86,7 +86,7 @@ func TestStepPeriodsCountRareSamples(t *testing.T) {
 				{down(3, 1), []float64{5, 5, 5}, 2},
 			} {
 				synctest.Test(t, func(t *testing.T) {
-					c := threeInstances(t, fsm.NewestLevel)
+					c := threeInstances(t)
 					c.must(t, onJobs(k.policy))
 					got := pushers{names: names, every: every, values: k.values}.push(t, c)
 					if got != k.want {
@@ -101,18 +101,16 @@ func TestStepPeriodsCountRareSamples(t *testing.T) {
 func TestRareSamplesOutOfStep(t *testing.T) {
 	all := []string{"i1", "i2", "i3"}
 	for name, k := range map[string]struct {
-		level  int
 		policy *fsm.Policy
 		pushers
 		want int
 	}{
-		"instances that take turns can shrink": {fsm.NewestLevel, down(6, 2), pushers{all, 60, 20, []float64{5, 5, 5, 5, 5}}, 1},
-		"a silent instance prevents that":      {fsm.NewestLevel, down(2, 2), pushers{all[:2], 60, 20, []float64{5, 5, 5, 5, 5}}, 3},
-		"a long gap ends the run":              {fsm.NewestLevel, up(2, 1), pushers{[]string{""}, 60, 0, []float64{90, -1, 90}}, 3},
-		"the old rules hold during an upgrade": {fsm.LevelOperations - 1, up(2, 1), pushers{[]string{""}, 30, 0, []float64{90, 90}}, 3},
+		"instances that take turns can shrink": {down(6, 2), pushers{all, 60, 20, []float64{5, 5, 5, 5, 5}}, 1},
+		"a silent instance prevents that":      {down(2, 2), pushers{all[:2], 60, 20, []float64{5, 5, 5, 5, 5}}, 3},
+		"a long gap ends the run":              {up(2, 1), pushers{[]string{""}, 60, 0, []float64{90, -1, 90}}, 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, k.level)
+			c := threeInstances(t)
 			c.must(t, onJobs(k.policy))
 			if got := k.push(t, c); got != k.want {
 				t.Errorf("%s: size %d, want %d", name, got, k.want)
@@ -137,16 +135,14 @@ func TestAWarningOfPrometheusPreventsScaleIn(t *testing.T) {
 		"step":    {stepDown},
 	} {
 		for _, k := range []struct {
-			level   int
 			warning warner
 			want    string
 		}{
-			{fsm.NewestLevel, "", "size 1, shown false"},
-			{fsm.NewestLevel, "store is down", "size 3, shown true"},
-			{fsm.LevelOperations - 1, "store is down", "size 3, shown false"}, // older nodes could not decode it
+			{"", "size 1, shown false"},
+			{"store is down", "size 3, shown true"},
 		} {
 			synctest.Test(t, func(t *testing.T) {
-				c := threeInstances(t, k.level)
+				c := threeInstances(t)
 				c.must(t, policies...)
 				none := fixed(func() ([]scaling.MetricSample, error) { return nil, nil })
 				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{Querier: k.warning, Interval: 30 * time.Second}, none, 1))
@@ -156,7 +152,7 @@ func TestAWarningOfPrometheusPreventsScaleIn(t *testing.T) {
 				reason := policy.Explain("web", c.State().BasisOf(g), nil, c.Now()).Policies[0].Reason
 				got := fmt.Sprintf("size %d, shown %t", g.Desired, strings.Contains(reason, "Prometheus warns: store is down"))
 				if got != k.want {
-					t.Errorf("%s at level %d: %s, want %s; %s", name, k.level, got, k.want, reason)
+					t.Errorf("%s: %s, want %s; %s", name, got, k.want, reason)
 				}
 			})
 		}
@@ -166,7 +162,7 @@ func TestAWarningOfPrometheusPreventsScaleIn(t *testing.T) {
 // Added to the samples of new instances, the old ones would count the same load twice.
 func TestRareSamplesExpireWhenTheLoadIsSharedAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := threeInstances(t, fsm.NewestLevel)
+		c := threeInstances(t)
 		c.must(t, policyOn("jobs", "", ""))
 		store := scaling.NewStore("n1", scaling.StoreLimits{})
 		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, collectorOf{store}, 1))
@@ -233,7 +229,7 @@ func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
 	} {
 		for phase := range 5 {
 			synctest.Test(t, func(t *testing.T) {
-				c := threeInstances(t, fsm.NewestLevel)
+				c := threeInstances(t)
 				c.must(t, fsm.PutPolicy{Policy: *up(k.periods, 1)})
 				store := scaling.NewStore("n1", scaling.StoreLimits{})
 				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, idleInstances{store}, 1))
@@ -255,7 +251,7 @@ func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
 
 func TestANewCPUSampleEndsTheSurplus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := threeInstances(t, fsm.NewestLevel)
+		c := threeInstances(t)
 		c.must(t, fsm.PutPolicy{Policy: *up(2, 1)})
 		store := scaling.NewStore("n1", scaling.StoreLimits{})
 		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, idleInstances{store}, 1))

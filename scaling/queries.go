@@ -146,8 +146,6 @@ func (r *run) ask(ctx context.Context, query string) fsm.Reading {
 	v, warning, err := r.cfg.Querier.Query(ctx, query)
 	reading := resultOf("the query", v, err)
 	reading.Partial = warning != ""
-	if r.cluster.State().Level() >= fsm.LevelOperations {
-		reading.Warning = reason.Storable(warning)
-	}
+	reading.Warning = reason.Storable(warning)
 	return reading
 }

@@ -20,10 +20,10 @@ type ward struct {
 	first []string
 }
 
-func inWard(t *testing.T, level int, g fsm.PutGroup, test func(*ward)) {
+func inWard(t *testing.T, g fsm.PutGroup, test func(*ward)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &ward{cluster: newClusterAt(level), t: t}
+		w := &ward{cluster: newCluster(), t: t}
 		w.agents = &agents{c: w.cluster, sick: map[string]bool{}, slow: startUp}
 		w.fleet(t)
 
@@ -68,7 +68,7 @@ func (w *ward) expect(when string, old, replacements int) {
 func TestMassFailureIsReplacedLikeARollout(t *testing.T) {
 	for _, maxSize := range []int{4, 20} {
 		t.Run(fmt.Sprint("max=", maxSize), func(t *testing.T) {
-			inWard(t, fsm.NewestLevel, group("web", 4, 1, maxSize), func(w *ward) {
+			inWard(t, group("web", 4, 1, maxSize), func(w *ward) {
 				w.fail(w.first...)
 				elapse(startUp - time.Second)
 				w.expect("while the first replacement starts", 4, 1)
@@ -84,7 +84,7 @@ func TestMassFailureIsReplacedLikeARollout(t *testing.T) {
 }
 
 func TestFirstOfAMassFailureIsNotStopped(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+	inWard(t, group("web", 3, 3, 3), func(w *ward) {
 		for _, id := range w.first {
 			w.fail(id)
 			elapse(2 * time.Second)
@@ -98,7 +98,7 @@ func TestFirstOfAMassFailureIsNotStopped(t *testing.T) {
 }
 
 func TestSingleFailureAtTheMaximumStopsFirst(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+	inWard(t, group("web", 3, 3, 3), func(w *ward) {
 		w.fail(w.first[0])
 		elapse(4 * time.Second)
 		w.expect("after one round of checks", 2, 1)
@@ -106,7 +106,7 @@ func TestSingleFailureAtTheMaximumStopsFirst(t *testing.T) {
 }
 
 func TestReplacementsThatFailTooAreLaunchedOnceAMinute(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+	inWard(t, group("web", 3, 3, 3), func(w *ward) {
 		before := w.proposed("LaunchInstances")
 		for range 5 * 60 {
 			for id := range w.State().InstancesOf("web") {
@@ -122,7 +122,7 @@ func TestReplacementsThatFailTooAreLaunchedOnceAMinute(t *testing.T) {
 }
 
 func TestMassFailureWaitsForALinkedGroup(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 3, 3, 9), func(w *ward) {
+	inWard(t, group("web", 3, 3, 9), func(w *ward) {
 		db, app := describe(part{name: "db"}), template("app", 0.1)
 		db.Templates[0].Template.Resources.CPU = 1000 // no node can run it
 		app.Template.HealthCheck, app.Template.Links = &httpCheck, []fsm.Link{{Group: "db"}}
@@ -148,7 +148,7 @@ func TestMassFailureWaitsForALinkedGroup(t *testing.T) {
 }
 
 func TestMassFailureDoesNotSlowAScaleOut(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 8, 1, 20), func(w *ward) {
+	inWard(t, group("web", 8, 1, 20), func(w *ward) {
 		w.fail(w.first...)
 		elapse(time.Second)
 		w.expect("before", 8, 2)
@@ -160,7 +160,7 @@ func TestMassFailureDoesNotSlowAScaleOut(t *testing.T) {
 }
 
 func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+	inWard(t, group("web", 4, 1, 9), func(w *ward) {
 		w.with(func() { w.agents.startsFail = true })
 		w.fail(w.first...)
 		w.must(w.t, fsm.SetDesired{Group: "web", To: 9})
@@ -189,7 +189,7 @@ func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T)
 }
 
 func TestAFaultyNodeDoesNotSlowAScaleOutInAMassFailure(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+	inWard(t, group("web", 4, 1, 9), func(w *ward) {
 		w.fail(w.first...)
 		elapse(time.Second)
 		for id, i := range w.State().InstancesOf("web") {
@@ -207,7 +207,7 @@ func TestAFaultyNodeDoesNotSlowAScaleOutInAMassFailure(t *testing.T) {
 }
 
 func TestOneGoodStartEndsTheTrialsOfAMassFailure(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+	inWard(t, group("web", 4, 1, 9), func(w *ward) {
 		w.with(func() { w.agents.startsFail = true })
 		w.fail(w.first...)
 		w.must(w.t, fsm.SetDesired{Group: "web", To: 7})
@@ -222,21 +222,19 @@ func TestOneGoodStartEndsTheTrialsOfAMassFailure(t *testing.T) {
 	})
 }
 
-// TestMassFailureWithoutASurge: an older level has none for repairs, and the group must still be repaired.
+// TestMassFailureWithoutASurge: a group that allows none must still be repaired.
 func TestMassFailureWithoutASurge(t *testing.T) {
 	stopsFirst := group("web", 4, 4, 4)
 	stopsFirst.Group.Update = fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
 
-	for level, g := range map[int]fsm.PutGroup{fsm.LevelOperations: group("web", 4, 4, 4), fsm.NewestLevel: stopsFirst} {
-		inWard(t, level, g, func(w *ward) {
-			w.fail(w.first...)
-			elapse(startUp + 5*time.Second)
-			w.expect("while the first replacement bakes", 3, 1)
+	inWard(t, stopsFirst, func(w *ward) {
+		w.fail(w.first...)
+		elapse(startUp + 5*time.Second)
+		w.expect("while the first replacement bakes", 3, 1)
 
-			elapse(3 * time.Minute)
-			w.expect("in the end", 0, 4)
-		})
-	}
+		elapse(3 * time.Minute)
+		w.expect("in the end", 0, 4)
+	})
 }
 
 func TestInstanceWithVolumesGetsTimeToRecover(t *testing.T) {
@@ -254,7 +252,7 @@ func TestInstanceWithVolumesGetsTimeToRecover(t *testing.T) {
 }
 
 func TestMassFailureDoesNotSlowAnotherVersion(t *testing.T) {
-	inWard(t, fsm.NewestLevel, group("web", 8, 1, 20), func(w *ward) {
+	inWard(t, group("web", 8, 1, 20), func(w *ward) {
 		w.fail(w.first...)
 		elapse(time.Second)
 		w.expect("before", 8, 2)

@@ -170,7 +170,7 @@ func TestRolloutWaitsForAPoolUntilItsDeadline(t *testing.T) {
 	w.says("no node has port 8080 free")
 }
 
-// Three instances fit, one on each node. Before the cluster is upgraded, a rollout has no base size.
+// Three instances fit, one on each node. A rollout that an early release has begun has no base size.
 func TestRolloutOfAGroupThatDoesNotFit(t *testing.T) {
 	const advice = "shrink the group from 8 to what fits: paceline group update web --min 3 --max 3"
 	w := newWorld(t, 3, fsm.Update{}, func(w *world) {
@@ -181,6 +181,7 @@ func TestRolloutOfAGroupThatDoesNotFit(t *testing.T) {
 	})
 	w.change(func(g *fsm.Group) { g.MinSize, g.MaxSize, g.Desired = 8, 8, 8 })
 	w.deploy(good)
+	w.must(t, fsm.RaiseLevel{To: fsm.NewestLevel})
 	w.until(fsm.RolloutStalled)
 	w.says(advice + " --max-unavailable 1")
 
@@ -436,34 +437,6 @@ func TestInstancesSpreadAgain(t *testing.T) {
 	w.want("moves", w.proposed("LaunchInstances")-launches, 2)
 	w.want("fewest healthy", w.fewest, 6)
 	w.want("most active", w.most, 7)
-}
-
-// TestUpdateDuringUpgrade: while some nodes know no rollouts, an update stays within maxSize.
-func TestUpdateDuringUpgrade(t *testing.T) {
-	w := &world{scene: &scene{cluster: newClusterAt(fsm.LevelAudit), t: t, id: newIDs()}, behaves: map[int]string{}}
-	w.now, w.Clock = w.State().Time(), func() time.Time { return w.now }
-	w.fleet(t)
-	w.must(t, group("web", 2, 0, 3))
-	w.run(5 * time.Second)
-	w.deploy(good)
-	w.run(time.Minute)
-	w.serving(map[int]int{2: 2})
-	w.deploy(exits)
-	w.run(10 * time.Second)
-	w.report(fsm.Failed, "", "", w.in(fsm.Running)[0])
-	w.run(time.Minute)
-	w.serving(map[int]int{2: 2})
-	w.change(func(g *fsm.Group) { g.MaxSize = 2 })
-	w.run(5 * time.Second)
-	w.behaves[3] = good
-	w.run(time.Minute)
-	w.serving(map[int]int{2: 2})
-	w.must(t, fsm.RaiseLevel{To: fsm.LevelDeployments})
-	w.run(time.Minute)
-	w.serving(map[int]int{3: 2})
-	w.deploy(exits)
-	w.until(fsm.RolloutRolledBack)
-	w.serving(map[int]int{3: 2})
 }
 
 func TestRolloutRules(t *testing.T) {

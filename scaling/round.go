@@ -33,11 +33,7 @@ func (r *run) evaluateAll(ctx context.Context, observe observer) {
 				list = append(list, e)
 			}
 		}
-		if s.Level() < fsm.LevelAutoscaling {
-			groups = r.recordSingly(ctx, list)
-		} else {
-			groups = r.record(ctx, s.Revision(), list)
-		}
+		groups = r.record(ctx, s.Revision(), list)
 	}
 }
 
@@ -113,26 +109,6 @@ func (r *run) record(ctx context.Context, revision uint64, list []*evaluated) []
 			r.cfg.Metrics.decided(&e.Evaluation)
 		}
 	}
-	return skipped
-}
-
-// recordSingly is record during an upgrade, while a member does not know rounds.
-func (r *run) recordSingly(ctx context.Context, list []*evaluated) []string {
-	skipped := make([]string, len(list))
-	inParallel(len(list), parallelProposals, func(k int) {
-		e := &list[k].Evaluation
-		d := fsm.Decision{Group: list[k].group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Record: &list[k].Record}
-		policy.Describe(&d)
-		d.Record, d.Reason = nil, reason.Shorten(d.Reason)
-		switch _, err := r.cluster.Propose(ctx, fsm.RecordDecision{Decision: d, Term: r.term}); {
-		case err == nil:
-			r.cfg.Metrics.decided(e)
-		case fsm.KindOf(err) == fsm.Conflict:
-			skipped[k] = d.Group
-		default:
-			r.noteFailure(ctx, err)
-		}
-	})
 	return skipped
 }
 

@@ -118,27 +118,6 @@ func TestReplayWithAQueue(t *testing.T) {
 	})
 }
 
-// TestStepsGoOnDuringAnUpgrade: breaches count below the level of rounds, and across the change to it.
-func TestStepsGoOnDuringAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClusterAt(fsm.LevelDeployments)
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(3, 1)})
-		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
-			return []scaling.MetricSample{{Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, nil
-		}), 1))
-		elapse(11 * time.Second)
-		if m := c.memory(); m.Last.To != 3 || c.State().Memories.Len() > 0 {
-			t.Errorf("before the upgrade has ended: %+v", m)
-		}
-		c.must(t, fsm.RaiseLevel{To: fsm.LevelAutoscaling})
-		elapse(5 * time.Second)
-		if m := c.memory(); m.Last.To != 4 || m.Evaluations != 4 || c.State().Windows.Len() > 0 {
-			t.Errorf("after it: %+v", m)
-		}
-	})
-}
-
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

@@ -27,7 +27,7 @@ func TestScheduledRunWaitsUntilItsDeadline(t *testing.T) {
 			now := modelTime
 			cluster := fsmtest.New()
 			cluster.Clock = func() time.Time { return now }
-			cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+			cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 			cluster.Group("web", nil)
 			cron := cluster.Must(fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "task", At: "* * * * *", Command: []string{"/task"}}}).Value.(*fsm.Cron)
 

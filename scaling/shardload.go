@@ -24,7 +24,7 @@ type shardLoads map[string]shardload.Load
 
 // collectShardLoads asks the proxies about the keyspaces by which some groups route, for a bounded time.
 func (r *run) collectShardLoads(ctx context.Context, s *fsm.State, groups []string, over, timeout time.Duration) shardLoads {
-	if r.cfg.ShardLoads == nil || s.Level() < fsm.LevelStateful {
+	if r.cfg.ShardLoads == nil {
 		return nil
 	}
 
@@ -47,7 +47,7 @@ func (r *run) collectShardLoads(ctx context.Context, s *fsm.State, groups []stri
 // so that they hold no growth back. arriving is the group's present requests per second.
 func (loads shardLoads) routedShards(s *fsm.State, group string, arriving float64) fsm.RoutedShards {
 	k, ok := shardload.RoutedKeyspace(s, group)
-	if !ok || s.Level() < fsm.LevelStateful {
+	if !ok {
 		return fsm.RoutedShards{}
 	}
 
@@ -73,7 +73,7 @@ func (loads shardLoads) routedShards(s *fsm.State, group string, arriving float6
 
 // frozenOwners returns [fsm.RoutedShards.FrozenOwners].
 func frozenOwners(s *fsm.State, k *fsm.Keyspace) int {
-	if !k.Frozen || s.Level() < fsm.LevelProducts {
+	if !k.Frozen {
 		return 0
 	}
 

@@ -53,8 +53,8 @@ func (k *keyTraffic) ShardLoads(_ context.Context, _ *fsm.State, over time.Durat
 }
 
 // ownersOfRooms has three instances that route by shard, with a target of 10 requests/s. i1 owns shard 7.
-func ownersOfRooms(t *testing.T, level int) *cluster {
-	c := threeInstances(t, level)
+func ownersOfRooms(t *testing.T) *cluster {
+	c := threeInstances(t)
 	g := group("web", 3, 3, 20)
 	routeByShard(&g.Group)
 	load := tracking("web", "load", fsm.PolicyTarget, "requests")
@@ -66,18 +66,15 @@ func ownersOfRooms(t *testing.T, level int) *cluster {
 
 func TestAKeyThatBecomesHotGrowsNothing(t *testing.T) {
 	for name, k := range map[string]struct {
-		level       int
-		silent      []string
-		isLimited   bool
-		hasKeyspace bool
+		silent    []string
+		isLimited bool
 	}{
-		"counted":         {fsm.LevelStateful, nil, true, true},
-		"a silent proxy":  {fsm.LevelStateful, []string{"n2"}, false, true},
-		"a mixed cluster": {fsm.LevelApplications, nil, false, false},
+		"counted":        {nil, true},
+		"a silent proxy": {[]string{"n2"}, false},
 	} {
 		for onset := range 5 {
 			synctest.Test(t, func(t *testing.T) {
-				c := ownersOfRooms(t, k.level)
+				c := ownersOfRooms(t)
 				traffic := &keyTraffic{began: time.Now().Add(-time.Hour), hotFrom: time.Now().Add(time.Duration(60+onset) * time.Second), silent: k.silent}
 				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{ShardLoads: traffic}, traffic, 1))
 				elapse(5 * time.Minute)
@@ -87,7 +84,7 @@ func TestAKeyThatBecomesHotGrowsNothing(t *testing.T) {
 				why := fmt.Sprint(policy.Explain("web", b, nil, time.Now()).Held)
 				cpu, _ := b.Memory.Last.Reading("cpu")
 				got := []bool{web.Desired == 3, strings.Contains(why, "shard 7 of keyspace rooms gets 86% of the requests"), cpu.Others == 20}
-				if fmt.Sprint(got) != fmt.Sprint([]bool{k.isLimited, k.isLimited, k.isLimited}) || (b.Memory.Last.Shards.Count > 0) != k.hasKeyspace {
+				if fmt.Sprint(got) != fmt.Sprint([]bool{k.isLimited, k.isLimited, k.isLimited}) || b.Memory.Last.Shards.Count == 0 {
 					t.Errorf("%s, after %d s: %v, %d instances, %+v: %s", name, onset, got, web.Desired, b.Memory.Last.Shards, why)
 				}
 				replayed(t, c)
@@ -96,26 +93,24 @@ func TestAKeyThatBecomesHotGrowsNothing(t *testing.T) {
 	}
 }
 
-// Nodes of release 0.5.0 could not decode a round with the newer fields.
-func TestStartingInstancesAndNewHeapsWaitForTheirLevel(t *testing.T) {
-	for level, want := range map[int]string{fsm.LevelApplications: "2 0 0 0", fsm.LevelStateful: "3 12 1 0"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, level)
-			c.must(t, fsm.SetDesired{Group: "web", To: 5}, policyOn("memory", "", ""))
-			c.Run("web", "i0", "n1", "127.0.0.1:1", fsm.Healthy)
-			c.Run("web", "i5", "n1", "127.0.0.1:2", fsm.Unknown)
+func TestStartingInstancesAndNewHeapsAreObserved(t *testing.T) {
+	const want = "4 12 1 0"
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInstances(t)
+		c.must(t, fsm.SetDesired{Group: "web", To: 5}, policyOn("memory", "", ""))
+		c.Run("web", "i0", "n1", "127.0.0.1:1", fsm.Healthy)
+		c.Run("web", "i5", "n1", "127.0.0.1:2", fsm.Unknown)
 
-			const samples = "n1/i0/memory=12 n1/i1/memory=80 n1/i2/memory=80 n1/i3/memory=80"
-			o := c.observe(t, literal{}, fsm.Observation{}, samples)
-			web, _ := c.State().Groups.Get("web")
-			e := policy.Decide(new(c.State().BasisOf(web)), &o)
-			memory, _ := o.Reading("memory")
+		const samples = "n1/i0/memory=12 n1/i1/memory=80 n1/i2/memory=80 n1/i3/memory=80"
+		o := c.observe(t, literal{}, fsm.Observation{}, samples)
+		web, _ := c.State().Groups.Get("web")
+		e := policy.Decide(new(c.State().BasisOf(web)), &o)
+		memory, _ := o.Reading("memory")
 
-			elapse(2 * time.Minute)
-			overdue := c.observe(t, literal{}, fsm.Observation{}, samples)
-			if got := fmt.Sprint(e.Rules, memory.Newest, o.Starting, overdue.Starting); got != want {
-				t.Errorf("level %d: got %s, want %s", level, got, want)
-			}
-		})
-	}
+		elapse(2 * time.Minute)
+		overdue := c.observe(t, literal{}, fsm.Observation{}, samples)
+		if got := fmt.Sprint(e.Rules, memory.Newest, o.Starting, overdue.Starting); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 }

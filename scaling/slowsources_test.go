@@ -23,18 +23,16 @@ func (c *cluster) desiredOfWeb() int {
 func TestAMetricPushedOnceAMinuteScalesIn(t *testing.T) {
 	zeros := slices.Repeat([]float64{0}, 4)
 	for name, k := range map[string]struct {
-		level int
 		pushers
 		want int
 	}{
-		"for the group":       {fsm.NewestLevel, pushers{[]string{""}, 60, 0, zeros}, 1},
-		"by each instance":    {fsm.NewestLevel, pushers{[]string{"i1", "i2", "i3"}, 60, 20, zeros}, 1},
-		"out":                 {fsm.NewestLevel, pushers{[]string{""}, 60, 0, []float64{5, 5, 5}}, 6},
-		"a source that stops": {fsm.NewestLevel, pushers{[]string{""}, 60, 0, []float64{2.5, 2.5, 0, -1, -1, -1}}, 3},
-		"at level 12":         {fsm.LevelSafeguards, pushers{[]string{""}, 65, 0, zeros}, 3},
+		"for the group":       {pushers{[]string{""}, 60, 0, zeros}, 1},
+		"by each instance":    {pushers{[]string{"i1", "i2", "i3"}, 60, 20, zeros}, 1},
+		"out":                 {pushers{[]string{""}, 60, 0, []float64{5, 5, 5}}, 6},
+		"a source that stops": {pushers{[]string{""}, 60, 0, []float64{2.5, 2.5, 0, -1, -1, -1}}, 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, k.level)
+			c := threeInstances(t)
 			g := group("web", 3, 1, 9)
 			g.Group.Scaling.Shrink.Window = new(fsm.Duration(110 * time.Second))
 			c.must(t, g, policyOn("jobs", "", ""))
@@ -56,7 +54,7 @@ func TestASourceHasStoppedWhenItBreaksItsRhythm(t *testing.T) {
 		"one that is long gone": {pushers{[]string{""}, 60, 0, []float64{3, 3, -1, -1, -1, -1}}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, fsm.NewestLevel)
+			c := threeInstances(t)
 			c.must(t, policyOn("jobs", "", ""))
 			k.push(t, c)
 
@@ -99,7 +97,7 @@ func TestQueriesWithTheirOwnTiming(t *testing.T) {
 		"its own timeout ends": {40 * s, 60 * s, 30 * s, 3, 3, "too slow"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, fsm.NewestLevel)
+			c := threeInstances(t)
 			g, p := group("web", 3, 1, 9), policyOn("jobs", "sum(jobs)", "").(fsm.PutPolicy)
 			g.Group.Scaling.Shrink.Window = new(fsm.Duration(time.Minute))
 			p.Policy.QueryInterval, p.Policy.QueryTimeout = fsm.Duration(k.interval), fsm.Duration(k.timeout)
@@ -122,52 +120,47 @@ func TestQueriesWithTheirOwnTiming(t *testing.T) {
 	}
 }
 
-// Nodes of release 0.4.0 could not decode a round with the newer fields.
-func TestNewerRulesWaitForTheirLevel(t *testing.T) {
-	for level, isNew := range map[int]bool{fsm.LevelSafeguards: false, fsm.LevelApplications: true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := threeInstances(t, level)
-			app := template("app", 2)
-			g := routed(group("web", 3, 1, 9))
-			g.Group.Version = 2
-			c.must(t, app, g, policyOn("cpu", "", ""), policyOn("jobs", "7", ""))
+func TestConnectionsSaturationAndSharedMetricsAreObserved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInstances(t)
+		app := template("app", 2)
+		g := routed(group("web", 3, 1, 9))
+		g.Group.Version = 2
+		c.must(t, app, g, policyOn("cpu", "", ""), policyOn("jobs", "7", ""))
 
-			o := c.observe(t, literal{}, fsm.Observation{}, "n1 n1/i1/cpu=49 n1/i2/cpu=49 n1/i3/cpu=49 n1/@proxy/"+scaling.MetricStreams+"=1")
-			web, _ := c.State().Groups.Get("web")
-			e := policy.Decide(new(c.State().BasisOf(web)), &o)
-			cpu, _ := o.Reading("cpu")
-			jobs, _ := o.Reading("jobs")
-			got := []bool{e.Rules == 2, o.Connected, cpu.Saturated, jobs.Shared, e.Finding("cpu").Growth != fsm.Growth{}}
-			if slices.Contains(got, !isNew) {
-				t.Errorf("level %d: %v", level, got)
-			}
-		})
-	}
+		o := c.observe(t, literal{}, fsm.Observation{}, "n1 n1/i1/cpu=49 n1/i2/cpu=49 n1/i3/cpu=49 n1/@proxy/"+scaling.MetricStreams+"=1")
+		web, _ := c.State().Groups.Get("web")
+		e := policy.Decide(new(c.State().BasisOf(web)), &o)
+		cpu, _ := o.Reading("cpu")
+		jobs, _ := o.Reading("jobs")
+		got := []bool{o.Connected, cpu.Saturated, jobs.Shared, e.Finding("cpu").Growth != fsm.Growth{}}
+		if slices.Contains(got, false) {
+			t.Errorf("got %v", got)
+		}
+	})
 }
 
 func TestACeilingOfZeroStopsWaking(t *testing.T) {
-	for level, woken := range map[int]int{fsm.LevelSafeguards: 1, fsm.LevelApplications: 0} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newClusterAt(level)
-			night := &fsm.Schedule{Cron: "0 0 * * *", Duration: fsm.Duration(5 * time.Minute), Ceiling: new(0)}
-			c.must(t, template("app", 0), routed(group("web", 1, 0, 9)))
-			c.must(t, fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "night", Type: fsm.PolicySchedule, Schedule: night}})
-			none := fixed(func() ([]scaling.MetricSample, error) { return nil, nil })
-			loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, none, 1))
-			elapse(7 * time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		night := &fsm.Schedule{Cron: "0 0 * * *", Duration: fsm.Duration(5 * time.Minute), Ceiling: new(0)}
+		c.must(t, template("app", 0), routed(group("web", 1, 0, 9)))
+		c.must(t, fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "night", Type: fsm.PolicySchedule, Schedule: night}})
+		none := fixed(func() ([]scaling.MetricSample, error) { return nil, nil })
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, none, 1))
+		elapse(7 * time.Second)
 
-			expect := func(when string, want int, commands ...fsm.Command) {
-				t.Helper()
-				c.must(t, commands...)
-				c.must(t, fsm.SetDesired{Group: "web", To: 0}, fsm.WakeGroup{Group: "web"})
-				if c.desiredOfWeb() != want {
-					t.Errorf("level %d, %s: a request leaves size %d, want %d", level, when, c.desiredOfWeb(), want)
-				}
+		expect := func(when string, want int, commands ...fsm.Command) {
+			t.Helper()
+			c.must(t, commands...)
+			c.must(t, fsm.SetDesired{Group: "web", To: 0}, fsm.WakeGroup{Group: "web"})
+			if c.desiredOfWeb() != want {
+				t.Errorf("%s: a request leaves size %d, want %d", when, c.desiredOfWeb(), want)
 			}
-			expect("under the ceiling", woken)
-			expect("while suspended", 1, fsm.SuspendScaling{Group: "web", Reason: "test", For: fsm.Duration(time.Second)})
-			elapse(5 * time.Minute)
-			expect("after the period", 1)
-		})
-	}
+		}
+		expect("under the ceiling", 0)
+		expect("while suspended", 1, fsm.SuspendScaling{Group: "web", Reason: "test", For: fsm.Duration(time.Second)})
+		elapse(5 * time.Minute)
+		expect("after the period", 1)
+	})
 }

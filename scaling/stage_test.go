@@ -358,20 +358,6 @@ func TestOnlyCrashesUnderTrafficCondemn(t *testing.T) {
 	w.until(fsm.RolloutSucceeded)
 }
 
-func TestProtectionHoldsNoRolloutDuringAnUpgrade(t *testing.T) {
-	w := newWorld(t, 3, fsm.Update{}, func(w *world) {
-		w.cluster = newClusterAt(fsm.LevelCanaries - 1)
-		w.Clock = func() time.Time { return w.now }
-		w.fleet(t)
-	})
-	w.must(t, fsm.ProtectInstance{Instance: w.in(fsm.Running)[0].ID, Protect: true})
-	w.deploy(good)
-	if w.tick(); w.rollout().Waiting != "" {
-		t.Errorf("older nodes would drop a field of %+v", w.rollout())
-	}
-	w.until(fsm.RolloutSucceeded)
-}
-
 func TestOldSideGrowsEvenlyBesideACanary(t *testing.T) {
 	w := onCanary(t, good, func(w *world) { w.noTraffic = true })
 	for size := 7; size <= 12; size++ {

@@ -59,7 +59,7 @@ type suspect struct {
 // episode identifies one unbroken time of ill health, during which the row's reason may change.
 type episode struct {
 	since int64 // Unix nanoseconds
-	// revision stands in at feature levels that do not record when health changed.
+	// revision stands in for a row from an earlier release that did not record when health changed.
 	revision uint64
 }
 

@@ -408,20 +408,6 @@ func TestWatchNotifies(t *testing.T) {
 	}
 }
 
-func TestWatchNeedsEveryNodeUpgraded(t *testing.T) {
-	w := &world{scene: &scene{cluster: newClusterAt(fsm.LevelCanaries), t: t, id: newIDs()}, behaves: map[int]string{}}
-	w.now, w.Clock = w.State().Time(), func() time.Time { return w.now }
-	w.fleet(t)
-	w.must(t, group("web", 1, 0, 1))
-	w.until(fsm.RolloutSucceeded)
-
-	w.deploy(good)
-	w.until(fsm.RolloutSucceeded)
-	if w.watch().State != "" {
-		t.Errorf("the watch is %+v", w.watch())
-	}
-}
-
 func TestWatchRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "findings of another rollout", File: "internal/classify/facts.go", With: " || reported != f.State.Comparison(f.Spec.Name)", Without: ""},

@@ -26,7 +26,7 @@ type NodeMemory struct {
 	// Shards has the bytes of each replica that is not empty, by keyspace and shard.
 	Shards map[string]map[int]int64
 
-	// These are the same for the live data on the node's disk. Nodes have no DiskLimit below feature level 16.
+	// These are the same for the live data on the node's disk.
 	DiskBytes, DiskLimit int64
 	DiskShards           map[string]map[int]int64
 }
@@ -218,12 +218,11 @@ func copiesData(s *fsm.State, k *fsm.Keyspace, plans []fsm.ReplicaPlan) bool {
 // LimitByMemory has the coordinator put replicas only on nodes that have the memory and the disk space for them. Call it before [Coordinator.Run].
 func (c *Coordinator) LimitByMemory(r MemoryReporter) { c.memory = r }
 
-// planReplicas plans a keyspace, and asks for the capacity only if data would be copied. Nodes of earlier releases
-// have no limits.
+// planReplicas plans a keyspace, and asks for the capacity only if data would be copied.
 func (c *Coordinator) planReplicas(s *fsm.State, k *fsm.Keyspace, capacity func() *Capacity) ([]fsm.ReplicaPlan, time.Time) {
 	now := c.cluster.Now()
 	plans, wake := PlanReplicas(s, k, now)
-	if c.memory == nil || s.Level() < fsm.LevelOperations || !copiesData(s, k, plans) {
+	if c.memory == nil || !copiesData(s, k, plans) {
 		return plans, wake
 	}
 

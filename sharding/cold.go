@@ -53,7 +53,7 @@ func (p *planner) rescues(n int) int {
 	if shard.Next == "" && p.now.Sub(p.gotAt(n)) > rescuesLast {
 		count = 0
 	}
-	if shard.Next == "" && p.isRescued[n] && p.s.Level() >= fsm.LevelStateful {
+	if shard.Next == "" && p.isRescued[n] {
 		count++
 	}
 	return min(count, maxRescues)

@@ -70,7 +70,7 @@ func newHungOwners(w Witness, now func() time.Time, log *slog.Logger) *hungOwner
 
 // look returns the verdicts on the suspects, and has a second node check them. It must see every state that is planned.
 func (h *hungOwners) look(ctx context.Context, s *fsm.State) map[string]ownership.Verdict {
-	if h.witness == nil || s.Level() < fsm.LevelStateful {
+	if h.witness == nil {
 		return nil
 	}
 

@@ -38,7 +38,7 @@ func (w *world) wantHeld() {
 }
 
 func TestAnOldDiskIsHeldUntilItIsAdopted(t *testing.T) {
-	inWorldAt(t, fsm.LevelOperations, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")
 		w.Must(fsm.StartRun{Group: "db", Command: []string{"/dump"}})
 		w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, ID: "r1", Node: "n1"})

@@ -28,25 +28,23 @@ func (w *world) beginRestore() {
 }
 
 func TestAnInstanceKeepsItsDirectoryUntilItHasStopped(t *testing.T) {
-	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
-		inWorldAt(t, level, func(t *testing.T, w *world) {
-			old := w.serveWithBackupCommands("slow")
-			rows := filepath.Join(w.driver.spec("slow").Mounts.Dir, "data", "rows")
+	inWorld(t, func(t *testing.T, w *world) {
+		old := w.serveWithBackupCommands("slow")
+		rows := filepath.Join(w.driver.spec("slow").Mounts.Dir, "data", "rows")
 
-			w.beginRestore()
-			w.launch("next")
-			w.pass(30 * time.Second)
-			w.wantNoLaunch("next")
-			must(t, os.WriteFile(rows, []byte("saved on the stop signal"), 0o600))
-			must(t, w.store.Check(old))
+		w.beginRestore()
+		w.launch("next")
+		w.pass(30 * time.Second)
+		w.wantNoLaunch("next")
+		must(t, os.WriteFile(rows, []byte("saved on the stop signal"), 0o600))
+		must(t, w.store.Check(old))
 
-			w.pass(time.Minute)
-			w.want("next", fsm.Running, "")
-			wantError(t, w.store.Check(old), "is retired")
-			_, err := os.Stat(rowsOf(w.store, old))
-			must(t, err)
-		})
-	}
+		w.pass(time.Minute)
+		w.want("next", fsm.Running, "")
+		wantError(t, w.store.Check(old), "is retired")
+		_, err := os.Stat(rowsOf(w.store, old))
+		must(t, err)
+	})
 }
 
 func TestACopyOfADisabledDriverIsRetired(t *testing.T) {

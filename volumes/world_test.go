@@ -74,9 +74,7 @@ func template(version string) fsm.PutTemplate {
 	}}
 }
 
-func inWorld(t *testing.T, test func(*testing.T, *world)) { inWorldAt(t, fsm.NewestLevel, test) }
-
-func inWorldAt(t *testing.T, level int, test func(*testing.T, *world)) {
+func inWorld(t *testing.T, test func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &faultyDriver{specs: map[string]driver.Spec{}}
 		d.Driver = fake.New("process", fake.Hooks{
@@ -93,7 +91,7 @@ func inWorldAt(t *testing.T, level int, test func(*testing.T, *world)) {
 
 		w := &world{Cluster: fsmtest.New(), t: t, driver: d, drivers: []driver.Driver{d}, incarnation: 1}
 		w.store = volumes.NewStore(filepath.Join(t.TempDir(), "volumes"))
-		w.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: level})
+		w.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		w.Node(fsm.Node{Name: "n1"})
 		w.Must(template("1"), fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MaxSize: 1, Service: &fsm.Service{}}})
 

@@ -76,10 +76,6 @@ func (l *Loop) save(ctx context.Context, target Target, b *fsm.BackupSchedule, p
 	name := prefix + b.Status.Running.FileSuffix()
 	unverified, err := target.Put(ctx, name, write, verify)
 	outcome.Location, outcome.Unverified = target.Location(name), unverified
-
-	if err == nil && unverified != "" && l.Cluster.State().Level() < fsm.LevelSafeguards { // the state cannot record such a file
-		err = fmt.Errorf("%s was stored, but is unverified and will not be deleted: %s", outcome.Location, unverified)
-	}
 	return outcome, err
 }
 

@@ -39,12 +39,10 @@ type world struct {
 	abandon atomic.Pointer[func(error)]
 }
 
-func inWorld(t *testing.T, test func(*world)) { inWorldAt(t, fsm.NewestLevel, test) }
-
-func inWorldAt(t *testing.T, level int, test func(*world)) {
+func inWorld(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Cluster: fsmtest.New(), t: t, files: map[string]bool{}, hang: make(chan struct{})}
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), DataKey: "k"})
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), DataKey: "k"})
 		chain, _ := w.State().NewestKey()
 		w.Must(fsm.UpdateKeyChain{Replaces: chain.Revision, Recovery: []byte{1}})
 		w.set("hourly", func(*fsm.BackupSchedule) {})

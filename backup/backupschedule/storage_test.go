@@ -1,7 +1,6 @@
 package backupschedule_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -18,15 +17,6 @@ func TestUnverifiedBackupsAreKeptAndDisplaceNoVerifiedOnes(t *testing.T) {
 
 		w.pass(2*time.Hour, "")
 		w.expect("0600", "0700")
-	})
-}
-
-func TestAnUnverifiedBackupFailsBelowLevel12(t *testing.T) {
-	inWorldAt(t, fsm.LevelSafeguards-1, func(w *world) {
-		status := w.pass(time.Hour+30*time.Second, "unreadable")
-		if !strings.Contains(status.Last.Error, "was stored, but is unverified") || status.Last.Unverified != "" {
-			t.Errorf("the status is %+v", status)
-		}
 	})
 }
 

@@ -33,12 +33,12 @@ func Of(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume, now time.Time) client.Vol
 	}
 
 	schedule, newest := activeSchedule(s, vs.Group)
-	isUnrecorded := s.Level() < fsm.LevelSafeguards || (b.SavedAt.IsZero() && newest.Name != "" && newest.FirstAttempt == 0)
+	isUnrecorded := b.SavedAt.IsZero() && newest.Name != "" && newest.FirstAttempt == 0
 
 	b.State, b.Hint = client.BackupUnprotected, saveHint(schedule, vs.Group)
 	switch {
 	case s.BackupMethodOf(vs.Group) == "":
-		b.Reason, b.Hint = "its group has no backup commands, and its files are not backed up", methodHint(s, vs.Group)
+		b.Reason, b.Hint = "its group has no backup commands, and its files are not backed up", methodHint(vs.Group)
 	case isUnrecorded:
 		b.State, b.Reason, b.Hint = client.BackupUnknown, "backups record their volumes from feature level 12 on", ""
 	case b.SavedAt.IsZero():
@@ -132,10 +132,7 @@ func saveHint(schedule, group string) string {
 	return "schedule backups: paceline backup schedule set --help; or, if the data needs none: paceline group update " + group + " --backup none"
 }
 
-func methodHint(s *fsm.State, group string) string {
-	if s.Level() < fsm.LevelSafeguards {
-		return "give its template backup commands, or upgrade every node: backups of files need feature level 12"
-	}
+func methodHint(group string) string {
 	return "back up its files: paceline group update " + group + " --backup files; or, if the data needs none, use --backup none"
 }
 

@@ -124,9 +124,8 @@ func TestUpgrade(t *testing.T) {
 	inCluster(t, fsm.LevelOperations, func(c cluster) {
 		c.schedule()
 		c.save("a", "n1", "", c.Now())
-		c.expect(client.BackupUnprotected, "no backup commands", never)
 
-		c.Must(fsm.RaiseLevel{To: fsm.LevelSafeguards})
+		c.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 		c.expect(client.BackupUnprotected, "no backup commands", never)
 		c.setMethod(fsm.BackupByFiles)
 		c.expect(client.BackupUnknown, "", never)

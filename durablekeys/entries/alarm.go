@@ -137,7 +137,7 @@ type Outcome struct {
 	RetryIn time.Duration
 	Status  int
 	// Crashed is the release of the owner that has crashed during the delivery, or 0. HasResponse says that the owner has
-	// responded instead. Both need feature level 15.
+	// responded instead.
 	Crashed     durablekeys.ReleaseID
 	HasResponse bool
 }

@@ -23,7 +23,7 @@ func appendRepair(b []byte, r *durablekeys.Repair) []byte {
 	for _, v := range r.Values {
 		b = appendValue(b, v.Name, []byte(v.JSON))
 	}
-	if r.ToGroup != "" { // from feature level 16
+	if r.ToGroup != "" {
 		b = replica.AppendText(b, r.ToGroup)
 	}
 	return b

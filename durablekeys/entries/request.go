@@ -19,19 +19,19 @@ const (
 	Ring
 	Settle
 
-	// These come from operators, and need feature level 15.
+	// These come from operators.
 	Repair
 	Sweep
 	ListMessages
 
-	// SettleReleases follows an operator's repair, and needs feature level 16.
+	// SettleReleases follows an operator's repair.
 	SettleReleases
 
-	// These walk the whole shard of their key, and need feature level 16.
+	// These walk the whole shard of their key.
 	Measure
 	DropResponses
 
-	// ListTasks comes from operators, and needs feature level 16.
+	// ListTasks comes from operators.
 	ListTasks
 )
 

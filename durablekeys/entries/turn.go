@@ -25,7 +25,7 @@ type Turn struct {
 	Refusal error
 	// Process may begin the tasks that the turn starts.
 	Process *Process
-	// StoredTrace is what its tasks and its messages without a delay continue. It needs feature level 16.
+	// StoredTrace is what its tasks and its messages without a delay continue.
 	StoredTrace durablekeys.Trace
 	// Opens is the ID of the listener that a request asks for; "" for none. The steps set Opened once that has a cursor.
 	Opens  string

@@ -153,7 +153,7 @@ func newResponse(h head, expected int) []byte {
 	return replica.AppendText(b, h.append(spare[:0]))
 }
 
-// The flags of a response. Release 0.7.0 takes any for moreFlag, but never meets a pause.
+// The flags of a response.
 const (
 	moreFlag = 1 << iota
 	pausedFlag

@@ -40,7 +40,7 @@ var durable = &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable:
 func newWorld() *world {
 	w := &world{Cluster: fsmtest.New(), hasQuorum: true, home: keyserver.Home{Node: "n1", Incarnation: 1}}
 	w.Node(fsm.Node{Name: "n1"})
-	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful})
+	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	w.Group("lots", durable)
 	w.old = w.Cluster.State()
 

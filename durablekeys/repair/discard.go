@@ -21,7 +21,7 @@ type Releaser interface {
 func (b batch) stopDiscarded(ctx context.Context, r *durablekeys.Repair, repairErr error) error {
 	isDiscard := r.Action == durablekeys.DiscardMessages && (repairErr == nil || fsm.KindOf(repairErr) == fsm.NotFound)
 	isDeletion := r.Action.Deletes() && repairErr == nil
-	if !(isDiscard || isDeletion) || b.Cluster.State().Level() < fsm.LevelProducts { // a leader of 0.7.0 commits a released message
+	if !isDiscard && !isDeletion {
 		return repairErr
 	}
 

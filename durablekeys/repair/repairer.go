@@ -89,14 +89,6 @@ func (r Repairer) Messages(ctx context.Context, data *fsm.Keyspace, key, cursor 
 
 // Tasks implements [durablekeys.Repairer].
 func (r Repairer) Tasks(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) ([]durablekeys.WaitingTask, string, error) {
-	st, err := r.Cluster.State(), error(nil)
-	if st.Level() < fsm.LevelProducts { // this node may be behind
-		st, err = r.Cluster.StrongState(ctx)
-	}
-	if err != nil || st.Level() < fsm.LevelProducts {
-		return nil, "", err
-	}
-
 	request := &entries.Request{Op: entries.ListTasks, Query: durablekeys.Query{After: cursor, Limit: limit}}
 	response, err := r.Store.Do(ctx, data.Durable, data.ID, key, request)
 	if err != nil {
@@ -116,9 +108,6 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	if err := entries.CheckRepair(r); err != nil {
 		return entries.Progress{}, err
 	}
-	if err := checkLevel(b.Cluster.State(), r.Action); err != nil {
-		return entries.Progress{}, err
-	}
 	if r.Action == durablekeys.Erase {
 		if err := b.checkErasable(); err != nil {
 			return entries.Progress{}, err
@@ -127,25 +116,7 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	if r.ToGroup == b.group {
 		r.ToGroup = ""
 	}
-	if r.ToGroup != "" && b.Cluster.State().Level() < fsm.LevelProducts { // a leader of 0.7.0 would select a key of this group
-		return entries.Progress{}, fsm.Errorf(fsm.NotOffered, "cluster", "", "needs feature level %d for messages to other groups", fsm.LevelProducts)
-	}
 	return b.send(ctx, r.Key, &entries.Request{Op: entries.Repair, Repair: r, StartBy: b.Cluster.Now().Add(startWithin)})
-}
-
-// checkLevel refuses an action that some node may not know.
-func checkLevel(st *fsm.State, action durablekeys.Action) error {
-	isOfTasks := action == durablekeys.RetryTasks || action == durablekeys.CancelTasks || action == durablekeys.DiscardTasks
-	if isOfTasks && st.Level() < fsm.LevelProducts {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but tasks need level %d", st.Level(), fsm.LevelProducts)
-	}
-
-	isNew := action == durablekeys.Pause || action == durablekeys.Resume
-	if !isNew || st.Level() >= fsm.LevelProducts {
-		return nil
-	}
-	return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but pausing one key needs level %d", st.Level(), fsm.LevelProducts).
-		WithHint("finish the upgrade, or pause all keys of the group: paceline keyspace update GROUP-data --alarms-paused")
 }
 
 // send is [batch.repeat] for a request that responds with its progress.

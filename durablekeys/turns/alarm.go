@@ -184,12 +184,6 @@ func (d *alarmDelivery) settle(ctx context.Context, status int, err error) sched
 		result = scheduler.Result{Failure: f}
 		outcome.RetryIn, outcome.Status, outcome.Crashed, outcome.HasResponse = f.RetryIn, f.Status, f.Crashed, f.HasResponse
 	}
-	if d.cfg.Cluster.State().Level() < fsm.LevelTurns { // older nodes know no crashes, and would show every status as HTTP's
-		outcome.Crashed, outcome.HasResponse = 0, false
-		if !durablekeys.IsHTTPStatus(outcome.Status) {
-			outcome.Status = 0
-		}
-	}
 
 	ctx, cancel := context.WithTimeout(ctx, alarmStepTimeout)
 	defer cancel()

@@ -77,15 +77,15 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 
 	r.fields = parsed.Fields()
 	r.trace, r.traceState = parsed.Trace()
-	switch level := c.cluster.State().Level(); {
+	switch {
 	case parsed.OnlyReads():
 		r.id = randomID()
 	case parsed.IdempotencyKey != "":
 		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
 		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: repeatWindow(r.service, r.wait)}
-		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, level)
+		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed)
 		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
-		r.mayOmitReceipt = level >= fsm.LevelProducts && !parsed.IsOperators()
+		r.mayOmitReceipt = !parsed.IsOperators()
 	default:
 		defer c.giveOwnReceipt(r)()
 	}
@@ -137,13 +137,13 @@ func (c *Client) send(ctx context.Context, r *request, client durablekeys.Client
 }
 
 // fingerprints returns the hash that a request's receipt gets, and another that an earlier receipt may have. Release 0.7.0
-// knows only the hash that includes a form's boundary.
-func fingerprints(r *turnjson.Request, level int) (stored, other string) {
+// stored only the hash that includes a form's boundary.
+func fingerprints(r *turnjson.Request) (stored, other string) {
 	plain, form := r.Fingerprint(), r.FormFingerprint()
-	if form != "" && level >= fsm.LevelProducts {
+	if form != "" {
 		return form, plain
 	}
-	return plain, form
+	return plain, ""
 }
 
 // ownerWait returns how long a request may wait for its key.

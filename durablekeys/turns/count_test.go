@@ -30,7 +30,7 @@ func TestCountersBeginAtZero(t *testing.T) {
 
 func TestAGroupHasNoCountersForWhatItDoesNotHandle(t *testing.T) {
 	for hasTurns, want := range map[bool]int{false: 0, true: 10} { // of requests, messages and alarms
-		withCluster(t, fsm.LevelTurns, hasTurns, func(t *testing.T, w *world) {
+		withTemplate(t, fsm.NewestLevel, fsm.Template{Turns: hasTurns}, func(t *testing.T, w *world) {
 			n := w.nodes["n1"]
 			if counts, closed := n.runner.Counts(), n.listeners.Counts(); len(counts) != want || len(closed) > 0 {
 				t.Errorf("with turns %v, it has %v and %v", hasTurns, counts, closed)

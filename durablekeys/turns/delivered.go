@@ -42,7 +42,7 @@ type notices struct {
 // noteEnd plans a notice for a request that has ended, if its receipt is the client's own and may have a large response.
 func (c *Client) noteEnd(r *request, isDeferred bool, response []byte, err error) {
 	mayBeLarge := entries.IsWorthDropping(response) || fsm.KindOf(err) == fsm.UnknownOutcome
-	if r.receipt.Number == 0 || !mayBeLarge || c.cluster.State().Level() < fsm.LevelProducts {
+	if r.receipt.Number == 0 || !mayBeLarge {
 		return
 	}
 

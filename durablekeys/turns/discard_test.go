@@ -141,18 +141,3 @@ func TestADiscardFailsUnlessTheReceiverConfirms(t *testing.T) {
 		w.want(string(fsm.KindOf(result.Err)), string(fsm.UnknownOutcome))
 	})
 }
-
-func TestADiscardMakesNoNewCallBelowItsFeatureLevel(t *testing.T) {
-	withCluster(t, fsm.LevelTurns, true, func(t *testing.T, w *world) {
-		release := w.holdMessages()
-		defer release()
-		w.post("a", send("b", "1"))
-		pass(time.Second)
-
-		by := repairerOf(w.Nodes()["n1"])
-		by.Releaser = unreachable{}
-		if result := w.tryRepair(by, durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages}); result.Err != nil {
-			t.Error(result.Err)
-		}
-	})
-}

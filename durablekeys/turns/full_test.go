@@ -109,18 +109,16 @@ func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
 	for _, c := range []struct {
 		name        string
-		level       int
 		isAtLeader  bool
 		space       int64
 		wantsRounds bool
 	}{
-		{"at the leader", fsm.NewestLevel, true, 52 * mib, true},
-		{"at a follower", fsm.NewestLevel, false, 52 * mib, true},
-		{"other files leave too little for a compaction", fsm.NewestLevel, false, 30 * mib, false},
-		{"below feature level 16", fsm.LevelTurns, false, 52 * mib, false},
+		{"at the leader", true, 52 * mib, true},
+		{"at a follower", false, 52 * mib, true},
+		{"other files leave too little for a compaction", false, 30 * mib, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			withCluster(t, c.level, true, func(t *testing.T, w *world) {
+			withWorld(t, func(t *testing.T, w *world) {
 				name := w.follower("a")
 				if c.isAtLeader {
 					name = w.leader("a")

@@ -2,7 +2,6 @@ package turns
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -43,17 +42,13 @@ func readGroupDelivery(in *replica.Reader) *delivery {
 	return d
 }
 
-// resolveGroups makes a reply's messages to its own group plain ones. It refuses any group while a node may not know them.
-func (t *turn) resolveGroups(messages []durablekeys.Message) error {
+// resolveGroups makes a reply's messages to its own group plain ones.
+func (t *turn) resolveGroups(messages []durablekeys.Message) {
 	for n, m := range messages {
-		if m.Group != "" && t.cfg.Cluster.State().Level() < fsm.LevelProducts {
-			return fmt.Errorf("a message with a group needs feature level %d", fsm.LevelProducts)
-		}
 		if m.Group == t.group {
 			messages[n].Group = ""
 		}
 	}
-	return nil
 }
 
 // linkedData returns the data of a receiving group, or nil unless it is linked to a sending one.

@@ -207,12 +207,9 @@ func TestTheSenderLearnsNoTextOfAnotherGroupsFailure(t *testing.T) {
 	})
 }
 
-func TestAGroupInAMessageNeedsItsNameAndTheFeatureLevel(t *testing.T) {
-	withCluster(t, fsm.LevelTurns, true, func(_ *testing.T, w *world) {
-		w.want(w.post("a", bill("b", "1")), string(durablekeys.BadReply))
-		w.want(w.post("a", `{"send": [{"group": "", "to": "b"}]}`), "200 1")
-	})
+func TestAGroupInAMessageNeedsAValidName(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		w.want(w.post("a", `{"send": [{"group": "a/b", "to": "b"}]}`), string(durablekeys.BadReply))
+		w.want(w.post("a", `{"send": [{"group": "", "to": "b"}]}`), "200 1")
 	})
 }

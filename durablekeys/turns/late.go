@@ -3,7 +3,6 @@ package turns
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -27,8 +26,6 @@ func (t *turn) fitLate(reply *turnjson.Reply) error {
 		return errors.New("it has defer or respond, but a GET or HEAD cannot change anything; use POST")
 	case reply.Defers && t.kind() != "":
 		return errors.New("it has defer, but only a request has a client that can wait")
-	case t.cfg.Cluster.State().Level() < fsm.LevelProducts:
-		return fmt.Errorf("defer and respond need feature level %d; upgrade all nodes", fsm.LevelProducts)
 	}
 
 	reply.RespondAtOnce(t.id)

@@ -297,18 +297,6 @@ func TestWaitingRequestsOutlastAFullQueueAtTheNextLeader(t *testing.T) {
 	})
 }
 
-func TestAnEntryOfTheFirstFormatWaitsToo(t *testing.T) {
-	withWorld(t, func(_ *testing.T, w *world) {
-		n := w.Nodes()["n1"]
-		c := turns.NewClient(n, shortCaller{n.Store.Turns()})
-		w.want(<-w.beginAt(c, "a", defers, withID), string(fsm.UnknownOutcome))
-
-		result := w.beginAt(c, "a", defers, withID)
-		w.respond("a", w.lastID("a"), 200, "late")
-		w.want(<-result, "200 late again")
-	})
-}
-
 func TestAClientThatLeavesKeepsOnlyItsReceipt(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		began, head := time.Now(), "POST /a HTTP/1.1\r\n"+isJSON+"\r\n"+withID+"\r\n\r\n"
@@ -539,9 +527,5 @@ func TestRepliesThatCannotDeferOrRespond(t *testing.T) {
 		if w.stored("m") != 1 {
 			t.Error("a message's turn has deferred")
 		}
-	})
-	withCluster(t, fsm.LevelTurns, true, func(_ *testing.T, w *world) {
-		try(w, "POST", `{"defer": true}`, "feature level 16")
-		try(w, "POST", list(1, 1), "feature level 16")
 	})
 }

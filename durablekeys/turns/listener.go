@@ -12,7 +12,7 @@ import (
 
 // This file has the openings and frames of listeners, which are requests. Package listeners has what is no turn (ADR 136).
 
-// CallsAudience is the first byte of a call for an [Audience]. It needs feature level 16.
+// CallsAudience is the first byte of a call for an [Audience].
 const CallsAudience = 'l'
 
 // Audience is what a runner needs of package listeners.

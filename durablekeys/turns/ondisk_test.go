@@ -108,13 +108,13 @@ func (w *world) logsHave(text string) bool {
 	return false
 }
 
-func TestLargeEntriesLeaveMemoryAtLevel16(t *testing.T) {
+func TestLargeEntriesLeaveMemory(t *testing.T) {
 	const keys = 20
 	total := int64(keys * len(largeText))
 
 	for name, body := range map[string]string{"values": storesValue, "messages": storesMessage, "responses": storesResponse} {
 		t.Run(name, func(t *testing.T) {
-			withCluster(t, fsm.LevelTurns, true, func(t *testing.T, w *world) {
+			withWorld(t, func(t *testing.T, w *world) {
 				for _, key := range numbers(keys) {
 					w.want(w.post(key, body, withID)[:3], "200")
 				}
@@ -132,8 +132,6 @@ func TestLargeEntriesLeaveMemoryAtLevel16(t *testing.T) {
 						}
 					}
 				}
-				wantMemory(total, 2*total)
-				w.Must(fsm.RaiseLevel{To: fsm.LevelProducts})
 				wantMemory(1, total/10)
 				w.restartAll()
 				wantMemory(1, total/10)

@@ -177,13 +177,6 @@ func TestALatePauseDoesNotUndoAResume(t *testing.T) {
 	})
 }
 
-func TestAPauseNeedsItsFeatureLevel(t *testing.T) {
-	withCluster(t, fsm.LevelTurns, true, func(t *testing.T, w *world) {
-		result := w.tryRepair(repairerOf(w.Nodes()["n1"]), durablekeys.Repair{Key: "a", Action: durablekeys.Pause})
-		w.want(string(fsm.KindOf(result.Err)), string(fsm.NotOffered))
-	})
-}
-
 func TestTheDocumentedCommandsEndALoop(t *testing.T) {
 	for name, other := range map[string]string{"of two keys": "b", "of one key": "a"} {
 		t.Run(name, func(t *testing.T) {

@@ -1,14 +1,12 @@
 package turns_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -29,6 +27,15 @@ func (w *world) take(c *turns.Client, key, body string, fields ...string) string
 		text += " again"
 	}
 	return strings.Fields(head)[1] + " " + text
+}
+
+func TestAFormWithAnotherBoundaryIsARepeat(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		c := w.nodes["n1"].client
+		w.want(w.postForm(c, "a", "one", "tea"), "200 1")
+		w.want(w.postForm(c, "a", "two", "tea"), "200 1 again")
+		w.want(w.postForm(c, "a", "two", "rum"), string(fsm.KeyReused))
+	})
 }
 
 func (w *world) postForm(c *turns.Client, key, boundary, item string) string {
@@ -126,58 +133,5 @@ func TestARequestsIDIsStable(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		w.post("a", "", withID)
 		w.want(w.runsOf("a", "request")[0].ID, "c3a514da06f1cdbaf2033478988b8d25")
-	})
-}
-
-// oldState is a node whose state no longer changes.
-type oldState struct {
-	scheduler.Cluster
-	state *fsm.State
-}
-
-func (o oldState) State() *fsm.State { return o.state }
-
-func TestRepeatsSpanTheRaiseOfTheLevel(t *testing.T) {
-	withCluster(t, fsm.LevelTurns, true, func(_ *testing.T, w *world) {
-		n, current := w.Nodes()["n1"], w.nodes["n1"].client
-		behind := turns.NewClient(oldState{n, n.State()}, n.Store.Turns())
-		w.want(w.postForm(current, "a", "one", "tea"), "200 1")
-		w.want(w.postForm(current, "a", "two", "tea"), string(fsm.KeyReused)) // release 0.7.0 must recognize the receipt
-		w.want(w.post("b", onlyStatus(429), withID), "429 1")
-
-		w.Must(fsm.RaiseLevel{To: fsm.LevelProducts})
-		pass(time.Second)
-		w.want(w.postForm(current, "a", "one", "tea"), "200 1 again")
-		w.want(w.post("b", "", withID), string(fsm.KeyReused))
-
-		w.want(w.postForm(current, "c", "one", "tea"), "200 1")
-		for _, c := range []*turns.Client{current, behind} {
-			w.want(w.postForm(c, "c", "two", "tea"), "200 1 again")
-			w.want(w.postForm(c, "c", "two", "rum"), string(fsm.KeyReused))
-		}
-
-		w.want(w.take(behind, "d", onlyStatus(429), withID, "Content-Type: application/json"), "429 1")
-		w.want(w.post("d", "", withID), string(fsm.KeyReused))
-	})
-}
-
-// shortCaller removes what release 0.7.0 has neither in a call, if that has no form, nor in an answer.
-type shortCaller struct{ turns.Caller }
-
-func (c shortCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
-	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-23])
-	if err != nil {
-		return nil, err
-	}
-	return answer[:len(answer)-5], nil
-}
-
-func TestCallsAndAnswersOfTheFirstFormatAreRead(t *testing.T) {
-	withWorld(t, func(_ *testing.T, w *world) {
-		n := w.Nodes()["n1"]
-		c := turns.NewClient(n, shortCaller{n.Store.Turns()})
-		for _, want := range []string{"429 1", "429 1 again"} {
-			w.want(w.take(c, "a", onlyStatus(429), withID, "Content-Type: application/json"), want)
-		}
 	})
 }

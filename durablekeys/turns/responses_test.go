@@ -113,13 +113,12 @@ func (w *world) countNotices(entry string, caller turns.Caller, delay time.Durat
 }
 
 func TestNoticesAreBatchedByLeader(t *testing.T) {
-	for name, c := range map[string]struct{ level, bytes, calls int }{
-		"large responses":  {fsm.NewestLevel, 2000, 3},
-		"small responses":  {fsm.NewestLevel, 500, 0},
-		"an earlier level": {fsm.LevelTurns, 2000, 0},
+	for name, c := range map[string]struct{ bytes, calls int }{
+		"large responses": {2000, 3},
+		"small responses": {500, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCluster(t, c.level, true, func(t *testing.T, w *world) {
+			withWorld(t, func(t *testing.T, w *world) {
 				calls := w.countNotices("n1", w.Nodes()["n1"].Store.Turns(), 0)
 				var wg sync.WaitGroup
 				for _, key := range numbers(100) {

@@ -13,7 +13,7 @@ import (
 
 // This file has the two calls by which a run outlasts the lead of its node: a later leader's question, and the run's report.
 
-// The first byte of those calls, which need feature level 16.
+// The first byte of those calls.
 const (
 	callsQuestion = 'q'
 	callsReport   = 't'

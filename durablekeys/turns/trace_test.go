@@ -106,16 +106,6 @@ func TestTheEntryLearnsTheIDThatTheProgramGets(t *testing.T) {
 	})
 }
 
-func TestNoTraceIsStoredBelowLevel16(t *testing.T) {
-	withCluster(t, fsm.LevelTurns, true, func(t *testing.T, w *world) {
-		w.post("a", send("b", "1"), traceHeader)
-		pass(5 * time.Second)
-
-		w.wantTraces("a", "request", trace)
-		w.wantTraces("b", "message", "")
-	})
-}
-
 func TestAFullStoreDrainsTracedMessages(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		var answers, traced atomic.Int64

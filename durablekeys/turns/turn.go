@@ -210,11 +210,12 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
 			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitListeners(run.Handles, t.name(), t.listener),
-				reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
+				reply.Fit(view, onlyReads))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)
 		}
+		t.resolveGroups(reply.Send)
 		return reply.Status, nil
 	}
 
@@ -254,17 +255,9 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 			t.noteReceipt()
 			isNoted = true
 		}
-		t.Process, t.StoredTrace = &t.cfg.process, t.traceToStore()
+		t.Process, t.StoredTrace = &t.cfg.process, t.trace
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))
-}
-
-// traceToStore returns the turn's trace, unless some node may not know stored traces.
-func (t *turn) traceToStore() durablekeys.Trace {
-	if t.trace == "" || t.cfg.Cluster.State().Level() < fsm.LevelProducts {
-		return ""
-	}
-	return t.trace
 }
 
 // blameReply makes an error about a limit one of the program, and not of its client.

@@ -16,11 +16,10 @@ import (
 
 // The first byte of a call.
 const (
-	callsRequest = 'r'
-	callsBatch   = 'b'
-	// callsWithdrawal and callsNotices need feature level 16.
+	callsRequest    = 'r'
+	callsBatch      = 'b'
 	callsWithdrawal = 'w'
-	// callsGroupBatch needs feature level 16. It has a delivery's origin, and then a whole call of callsBatch.
+	// callsGroupBatch has a delivery's origin, and then a whole call of callsBatch.
 	callsGroupBatch = 'g'
 	callsNotices    = 'n'
 )
@@ -98,14 +97,12 @@ func readRequest(in *replica.Reader) *request {
 	r := &request{group: readText(in), key: readText(in), id: readText(in)}
 	r.receipt = entries.Receipt{Name: readText(in), Fingerprint: readText(in), Number: in.Uint(), Keep: time.Duration(in.Uint())}
 	r.startBy, r.fields = readTime(in), in.Bytes()
-	r.receipt.Request, r.deadline = r.id, r.startBy
-	if len(in.B) > 0 { // release 0.7.0 ends here
-		r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
-		r.deadline = readTime(in)
-		r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
-		r.trace = readTrace(in)
-	}
-	if len(in.B) > 0 {
+	r.receipt.Request = r.id
+	r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
+	r.deadline = readTime(in)
+	r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
+	r.trace = readTrace(in)
+	if len(in.B) > 0 { // release 0.8.0 ends here
 		r.traceState = durablekeys.ParseTraceState(readText(in))
 	}
 	return r
@@ -153,13 +150,10 @@ func readDelivery(in *replica.Reader) *delivery {
 	}
 	d.Crashes.Count = int(in.Uint())
 
-	d.since = d.StartBy.Add(-entries.DeliveryWindow)
-	if len(in.B) > 0 { // release 0.7.0 ends here
-		d.since, d.hasTimedOut = readTime(in), in.Uint() != 0
-		d.WasPaused = in.Uint() != 0
-		for n := range d.Messages {
-			d.Messages[n].Trace = readTrace(in)
-		}
+	d.since, d.hasTimedOut = readTime(in), in.Uint() != 0
+	d.WasPaused = in.Uint() != 0
+	for n := range d.Messages {
+		d.Messages[n].Trace = readTrace(in)
 	}
 	return d
 }
@@ -209,11 +203,9 @@ func answerOf(raw []byte, err error) answer {
 		a.err = e
 	}
 	a.response, a.crashed = in.Bytes(), durablekeys.ReleaseID(in.Uint())
-	if len(in.B) > 0 { // release 0.7.0 ends here
-		a.omitsReceipt = in.Uint() != 0
-		a.isAccepted = in.Uint() != 0
-		a.opened, a.keyspace = durablekeys.Cursor{Number: in.Uint(), ID: in.Uint()}, in.Uint()
-	}
+	a.omitsReceipt = in.Uint() != 0
+	a.isAccepted = in.Uint() != 0
+	a.opened, a.keyspace = durablekeys.Cursor{Number: in.Uint(), ID: in.Uint()}, in.Uint()
 
 	if in.Bad {
 		return answer{err: fsm.Errorf(fsm.UnknownOutcome, "", "", "cannot decode the response of the key's leader")}

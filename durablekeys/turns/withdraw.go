@@ -34,7 +34,7 @@ func (c *Client) watch(ctx context.Context, r *request, client durablekeys.Clien
 	w := &clientWatch{client: client}
 	w.timer = time.AfterFunc(withdrawAfter, func() {
 		for ok := true; ok; ok = async.Sleep(ctx, withdrawCheck) {
-			if w.check() && c.cluster.State().Level() >= fsm.LevelProducts {
+			if w.check() {
 				_, _ = c.CallLeader(ctx, r.group, r.key, r.encodeWithdrawal()) // repeated, as it may overtake the request
 			}
 		}

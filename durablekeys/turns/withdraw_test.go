@@ -17,19 +17,17 @@ func (l leaving) HasLeft() bool { return !time.Now().Before(time.Time(l)) }
 func TestARequestWhoseClientHasLeftDoesNotBegin(t *testing.T) {
 	const idempotent = "Idempotency-Key: k"
 	for name, c := range map[string]struct {
-		level             int
 		leavesAt, freesAt time.Duration
 		field, want       string
 	}{
-		"after a second":                 {fsm.NewestLevel, 0, 2 * time.Second, "", "withdrawn"},
-		"later":                          {fsm.NewestLevel, 5 * time.Second, 6 * time.Second, "", "withdrawn"},
-		"and its repeat does":            {fsm.NewestLevel, 0, 2 * time.Second, idempotent, "withdrawn"},
-		"unless it only looks so":        {fsm.NewestLevel, 0, 900 * time.Millisecond, "", "200"},
-		"unless it is still there":       {fsm.NewestLevel, time.Hour, 20 * time.Second, "", "200"},
-		"unless the leader may be 0.7.0": {fsm.LevelTurns, 0, 2 * time.Second, "", "200"},
+		"after a second":           {0, 2 * time.Second, "", "withdrawn"},
+		"later":                    {5 * time.Second, 6 * time.Second, "", "withdrawn"},
+		"and its repeat does":      {0, 2 * time.Second, idempotent, "withdrawn"},
+		"unless it only looks so":  {0, 900 * time.Millisecond, "", "200"},
+		"unless it is still there": {time.Hour, 20 * time.Second, "", "200"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCluster(t, c.level, true, func(t *testing.T, w *world) {
+			withWorld(t, func(t *testing.T, w *world) {
 				release := w.holdRuns(isPost)
 				first, got := w.begin("POST", "a", ""), make(chan string, 1)
 				go func() {

@@ -70,6 +70,16 @@ func withVersion(t *testing.T, hasTurns bool, test func(*testing.T, *world)) {
 }
 
 func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *world)) {
+	template := fsm.Template{Turns: hasTurns}
+	if hasTurns {
+		template.Handles = []string{fsm.HandlesTasks, fsm.HandlesListeners}
+	}
+	withTemplate(t, level, template, test)
+}
+
+// withTemplate is withCluster for a template of which only Turns and Handles are set.
+func withTemplate(t *testing.T, level int, template fsm.Template, test func(*testing.T, *world)) {
+	template.Name, template.Driver, template.Command = "web", "process", fsm.SampleCommand
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{World: storetest.NewAt(t, level, nil), t: t, nodes: map[string]*node{}}
 		w.freeDisk.Store(1 << 40)
@@ -82,10 +92,6 @@ func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *
 		service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
 		w.Node(fsm.Node{Name: "worker"})
 		w.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
-		template := fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Turns: hasTurns}
-		if hasTurns && level >= fsm.LevelProducts {
-			template.Handles = []string{fsm.HandlesTasks, fsm.HandlesListeners}
-		}
 		w.Must(fsm.PutTemplate{Template: template})
 		w.Must(fsm.ApplyDescriptions{
 			Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: group, Template: "web", MaxSize: 1, Desired: 1, Service: service}}},

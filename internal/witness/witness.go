@@ -43,7 +43,7 @@ type Seen struct {
 	Served []Sighting `json:"s,omitempty"`
 	// Begun are the sessions whose first request it has served.
 	Begun []Sighting `json:"b,omitempty"`
-	// FailedShard is the shard of the key that has failed last. It is nil for sessions, and from a node of 0.6.0 or earlier.
+	// FailedShard is the shard of the key that has failed last. It is nil for sessions.
 	FailedShard *int `json:"fs,omitempty"`
 }
 

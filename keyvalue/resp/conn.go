@@ -277,10 +277,7 @@ func (c *client) row(ctx context.Context) *fsm.Keyspace {
 		if err == nil {
 			return k
 		}
-		missing := c.keyspace == defaultKeyspace && fsm.KindOf(err) == fsm.NotFound
-		if missing && c.s.cfg.Cluster.State().Level() < fsm.LevelShards { // an older node would stop at the command
-			err = fsm.Errorf(fsm.Unavailable, "keyspace", c.keyspace, "cannot be created until all nodes are known to support keyspaces")
-		} else if missing {
+		if c.keyspace == defaultKeyspace && fsm.KindOf(err) == fsm.NotFound {
 			_, err = c.s.cfg.Cluster.Propose(fsm.WithActor(ctx, "redis"), fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: defaultKeyspace}, IfRevision: new(uint64)})
 			if err == nil || fsm.KindOf(err) == fsm.Conflict { // another client was first
 				continue

@@ -67,7 +67,7 @@ func (c *client) commit(ctx context.Context, t *transaction, w *watches) {
 		c.fail("EXECABORT Transaction discarded because of previous errors.")
 		return
 	}
-	if !c.mayRun(t) || !c.requireLevel("EXECABORT MULTI") {
+	if !c.mayRun(t) {
 		return
 	}
 

@@ -31,7 +31,7 @@ func (c *client) hasBroker(ctx context.Context, names ...[]byte) bool {
 	case slices.ContainsFunc(names, func(name []byte) bool { return len(name) > maxChannel }):
 		c.refuse(ctx, "ERR a channel or pattern may be at most %d bytes long", maxChannel)
 	default:
-		return c.requireLevel("ERR pub/sub")
+		return true
 	}
 	return false
 }

@@ -219,11 +219,3 @@ func TestLimitsOfSubscriptions(t *testing.T) {
 		p.expectMetric(t, "subscriptions", 2)
 	})
 }
-
-func TestPubSubWaitsForTheUpgrade(t *testing.T) {
-	inCluster(t, func(t *testing.T, p *ports) {
-		p.view.isOld.Store(true)
-		const refusal = "-ERR pub/sub is not available until …"
-		newPeer(p.dial("a", p.plain)).do(t, "PUBLISH c x | SUBSCRIBE c | PUBSUB NUMPAT", refusal, refusal, refusal)
-	})
-}

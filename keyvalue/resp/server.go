@@ -410,15 +410,6 @@ func (c *client) setRights(rights *fsm.Token) {
 	connlimit.Of(c.conn).SetAuthenticated(rights != nil)
 }
 
-// requireLevel refuses a feature that nodes of an older version lack, and reports whether all nodes have it.
-func (c *client) requireLevel(refusal string) bool {
-	if c.s.cfg.Cluster.State().Level() >= fsm.LevelOperations {
-		return true
-	}
-	c.fail("%s is not available until all nodes are known to support it; upgrade every node first", refusal)
-	return false
-}
-
 // may reports whether the client has the right to what a command does with data.
 func (c *client) may(cmd *command, own connCommand) bool {
 	use := own.use

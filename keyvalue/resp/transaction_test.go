@@ -291,20 +291,6 @@ func TestTransactionsAndTokens(t *testing.T) {
 	})
 }
 
-func TestTransactionsWaitForTheUpgrade(t *testing.T) {
-	inCluster(t, func(t *testing.T, p *ports) {
-		p.view.isOld.Store(true)
-		p.faults.fault = func(c store.Command) *store.Answer {
-			t.Errorf("%q was sent", c.Text)
-			return refused
-		}
-
-		a := newPeer(p.dial("a", p.plain))
-		a.exec(t, "SET k 1", "-EXECABORT MULTI is not available until …")
-		a.do(t, "WATCH k", "-ERR WATCH is not available until …")
-	})
-}
-
 // go-redis repeats a whole pipeline whose first response is CLUSTERDOWN.
 func TestPipelinesAreNotInvitedToRepeat(t *testing.T) {
 	const notExecuted = "-ERR this command was not executed, but later ones of its pipeline may have been: no leader"

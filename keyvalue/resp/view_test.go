@@ -5,27 +5,15 @@ import (
 	"sync/atomic"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
 // view is the cluster as the servers of a node see it.
 type view struct {
 	*storetest.Node
-	isOld    atomic.Bool // a node of an older version keeps the feature level down
 	isUnsure atomic.Bool // the newest state cannot be had
 	// intercept, if set, takes the place of each call to another node.
 	intercept atomic.Pointer[func(ctx context.Context, node string, call func() ([]byte, error)) ([]byte, error)]
-}
-
-// State implements [fsm.Cluster].
-func (v *view) State() *fsm.State {
-	if !v.isOld.Load() {
-		return v.Node.State()
-	}
-	old := fsmtest.New()
-	old.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries})
-	return old.State()
 }
 
 // Call implements [resp.Peers].

@@ -57,9 +57,6 @@ func watch(c *client, ctx context.Context, args [][]byte) {
 		c.fail("ERR at most %d keys of at most %d bytes can be watched; send UNWATCH", maxWatched, fsm.MaxKey)
 		return
 	}
-	if !c.requireLevel("ERR WATCH") {
-		return
-	}
 	k := c.row(ctx)
 	if k == nil {
 		return

@@ -23,10 +23,6 @@ type memory struct {
 	// have grown them since the peers were last asked.
 	written, unpolled atomic.Int64
 
-	// countsPacked is set from feature level 15. Before that, some replicas may be on nodes that do not pack their entries.
-	countsPacked atomic.Bool
-	// countsResident is set from feature level 16. Before that, a node may go back to a release that has all values in memory.
-	countsResident atomic.Bool
 	// evicts is set once a shard here belongs to a keyspace that evicts.
 	evicts atomic.Bool
 
@@ -86,17 +82,6 @@ func (e *engine) setLimit(cfg Config) {
 	}
 }
 
-// followLevel counts all shards again if the cluster's feature level has changed what an entry counts as.
-func (e *engine) followLevel() {
-	level := e.cluster.State().Level()
-	countsPacked, countsResident := level >= fsm.LevelTurns, level >= fsm.LevelProducts
-	wasPacked := e.memory.countsPacked.Swap(countsPacked)
-	wasResident := e.memory.countsResident.Swap(countsResident)
-	if wasPacked != countsPacked || wasResident != countsResident {
-		e.each((*shard).recount)
-	}
-}
-
 // account is one shard's part of the counters.
 type account struct {
 	memory   *memory
@@ -142,18 +127,15 @@ func (m *memory) pruneCounters(st *fsm.State) {
 
 // memorySize returns what the shard takes with all its values in memory. Quotas count that.
 func (s *shard) memorySize() replica.Size {
-	switch {
-	case s.multi != nil:
+	if s.multi != nil {
 		return s.multi.Size()
-	case s.account.memory.countsPacked.Load():
-		return s.PackedSize()
 	}
-	return s.Size()
+	return s.PackedSize()
 }
 
 // countsResident reports whether the values that are in the log alone do not count as the shard's memory.
 func (s *shard) countsResident() bool {
-	return s.multi == nil && s.account.memory.countsResident.Load() && s.mayKeepValues()
+	return s.multi == nil && s.mayKeepValues()
 }
 
 // countedSize returns what counts as the shard's memory.

@@ -8,7 +8,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/keytree"
 	"github.com/pacelinehq/paceline/sharding/logged"
 	"github.com/pacelinehq/paceline/sharding/multi"
-	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // WarnPercent is the share of a limit or a quota from which memory counts as low.
@@ -92,7 +91,7 @@ func (s *shard) sizeOfNew(e *Entry) growth {
 
 func (s *shard) sizeOfLengths(whole, resident int, isDeleted bool) growth {
 	size := func(length int) int64 {
-		return int64(length) + entryOverhead(s.keyspace, int64(length), s.account.memory.countsPacked.Load())
+		return int64(length) + entryOverhead(s.keyspace, int64(length))
 	}
 
 	switch {
@@ -105,14 +104,11 @@ func (s *shard) sizeOfLengths(whole, resident int, isDeleted bool) growth {
 }
 
 // entryOverhead returns what an entry counts as beside its key and value, given their length.
-func entryOverhead(k *fsm.Keyspace, length int64, countsPacked bool) int64 {
-	switch {
-	case k.Multi():
+func entryOverhead(k *fsm.Keyspace, length int64) int64 {
+	if k.Multi() {
 		return multi.EntryOverhead
-	case countsPacked:
-		return int64(keytree.Overhead(int(length)))
 	}
-	return replica.EntryOverhead
+	return int64(keytree.Overhead(int(length)))
 }
 
 // refusal returns why a shard must not grow so; nil if it may.
@@ -154,7 +150,7 @@ func (e *engine) errFull(s *shard, store uint64) error {
 	}
 
 	share := ""
-	if most > 0 { // a node of an earlier release does not report it
+	if most > 0 {
 		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest.Name, mebibytes(most))
 	}
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has reached its memory limit of %d MiB for keys and values%s", e.estimate(store).Limit>>20, share).
@@ -171,13 +167,10 @@ func (s *shard) isAtQuota() bool {
 }
 
 // fullReplica returns a store that gets the writes to a shard, and has reached a percentage of its limit, at least 100.
-// It is not full for a shard that may use its reserve. Nothing is full before all nodes know the error.
+// It is not full for a shard that may use its reserve.
 func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool) {
 	m := e.memory
 	if !reaches(m.bytes.Load(), m.limit, 100) && m.written.Load() < m.peers.Load().fullAt {
-		return 0, false
-	}
-	if e.cluster.State().Level() < fsm.LevelOperations {
 		return 0, false
 	}
 
@@ -193,7 +186,7 @@ func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool)
 // mayUseReserve reports whether a shard's keyspace takes less of a full store than is left of its reserve. So a keyspace
 // that keeps growing gets half of the rest at most, and the smaller ones go on. A restore must fit without the reserve.
 func (e *engine) mayUseReserve(s *shard, store uint64, r report) bool {
-	if s.isStaged() || e.cluster.State().Level() < fsm.LevelTurns {
+	if s.isStaged() {
 		return false
 	}
 

@@ -13,7 +13,7 @@ import (
 const (
 	// renewEvery is how often a waiter repeats its watch. It bounds the delay of a change whose notice is lost or never sent.
 	renewEvery = time.Second
-	// unwatchedPause is how long a waiter pauses if no store accepts its watch, as during a failover or on release 0.4.0.
+	// unwatchedPause is how long a waiter pauses if no store accepts its watch, as during a failover.
 	unwatchedPause = 250 * time.Millisecond
 )
 

@@ -20,21 +20,21 @@ var (
 	callLacks = rpc.Call[[]sample, []verdict]{Name: "shard-lacks", Timeout: holdsTimeout}
 	// callCopies returns a store's copies of a key, by shard.
 	callCopies = rpc.Call[copiesQuestion, map[int]Copy]{Name: "shard-copies"}
-	// callValue returns a value that the caller's disk has not. Releases up to 0.7.0 refuse it, and callReplayed.
+	// callValue returns a value that the caller's disk has not.
 	callValue = rpc.Call[valueRequest, []byte]{Name: "shard-value", Timeout: holdsTimeout}
 	// callReplayed returns how many records a store has read while opening.
 	callReplayed = rpc.Call[rpc.None, uint64]{Name: "shard-replayed", Timeout: holdsTimeout}
 	// callLoad returns the load of the shards that a store leads.
 	callLoad = rpc.Call[uint64, []Load]{Name: "shard-load", Malformed: errInvalidKeyspaceID}
-	// callCountDurable counts the durable keys in the shards that a store leads, by keyspace. Releases before 0.7.0 refuse it.
+	// callCountDurable counts the durable keys in the shards that a store leads, by keyspace.
 	callCountDurable = rpc.Call[rpc.None, map[uint64]ledCounts]{Name: "shard-count-durable", Timeout: countTimeout}
 	// callBehind returns, for each node, the number of shards in which it may lack writes.
 	callBehind = rpc.Call[uint64, map[string]int]{Name: "shard-behind", Malformed: errInvalidKeyspaceID}
 	// callUsage gets a [detail], and returns a store's use of memory.
 	callUsage = rpc.Call[rpc.Text, report]{Name: "shard-usage"}
-	// callSlow gets the number of a store that is slow, and returns how long the callee's disk takes. It needs feature level 16.
+	// callSlow gets the number of a store that is slow, and returns how long the callee's disk takes.
 	callSlow = rpc.Call[uint64, *time.Duration]{Name: "shard-slow", Timeout: slowFor}
-	// callReadmit gets the number of a store that must be in sync for a moment, even if it is slow. It needs feature level 16 too.
+	// callReadmit gets the number of a store that must be in sync for a moment, even if it is slow.
 	callReadmit = rpc.Call[uint64, rpc.None]{Name: "shard-readmit", Timeout: slowFor}
 
 	// callExtents returns what a store, damaged or open, can give to a salvage. Releases up to 0.8.0 refuse it, and callSalvage.
@@ -49,7 +49,7 @@ var (
 	// callReshard has a store take one step of a reshard.
 	callReshard = rpc.Call[stepRequest, stepResult]{Name: "shard-reshard"}
 
-	// The steps of a [durableCut], which need feature level 15.
+	// The steps of a [durableCut].
 	callCutFreeze  = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-freeze", Timeout: cutCallTimeout}
 	callCutConfirm = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-confirm", Timeout: cutCallTimeout}
 	callCutRenew   = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-renew", Timeout: cutCallTimeout}

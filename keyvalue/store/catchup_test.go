@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -142,29 +141,6 @@ func TestFullCacheGivesWayToLostReplicas(t *testing.T) {
 				isShort := func(r fsm.Replicas) bool { return len(r.Target) < 3 || slices.Contains(r.Target, "n4") }
 				return !slices.ContainsFunc(w.State().ReplicasOf(keyspace), isShort) && settled(w.World, keyspace, "n1")
 			})
-		}
-	})
-}
-
-// Nodes of an earlier release do not know of a full disk, and would hand its shards back at once.
-func TestFullStoreKeepsItsShardsDuringAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := limited{storetest.NewAt(t, fsm.LevelCanaries, nil, "n1", "n2"), t}
-		defer w.Close()
-
-		disk := &storetest.Disk{FreeBytes: new(atomic.Int64)}
-		disk.FreeBytes.Store(1 << 40)
-		w.Start("n3", disk)
-		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
-		w.Until("the keyspace has settled", func() bool { return settled(w.World, "orders", "n3") })
-
-		disk.FreeBytes.Store(0)
-		pass(2 * time.Second)
-		before := w.State().Revision()
-		w.write("orders", "k", 50, 0)
-		pass(10 * time.Second)
-		if changes := w.State().Revision() - before; changes > 0 {
-			t.Errorf("the shards have changed %d times", changes)
 		}
 	})
 }

@@ -68,8 +68,7 @@ func (rd *readiness) isCaughtUp() bool {
 func (s *Store) cannotTakePart() bool {
 	st := s.cfg.Cluster.State()
 	_, wasAttached := st.StoreOn(s.cfg.Node)
-	isLevelTooLow := st.Level() > 0 && st.Level() < fsm.LevelShards
-	return !wasAttached && (isLevelTooLow || s.Failure() != nil)
+	return !wasAttached && s.Failure() != nil
 }
 
 // missingShards reports whether this store lacks any shard that is planned for it, and whether one of them

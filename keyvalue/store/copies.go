@@ -25,10 +25,9 @@ type Copy struct {
 
 type copiesQuestion struct {
 	Keyspace uint64 `json:"keyspace"`
-	Division int    `json:"division"`
 	Shards   []int  `json:"shards"`
 	Key      []byte `json:"key"`
-	// Places has the [replica.ID.Place] of each shard. Earlier releases leave it out.
+	// Places has the [replica.ID.Place] of each shard.
 	Places []uint64 `json:"places,omitempty"`
 }
 
@@ -40,7 +39,7 @@ func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][
 	var wg sync.WaitGroup
 	for node, list := range shards {
 		wg.Go(func() {
-			q := copiesQuestion{Keyspace: replica.IDOf(k, 0).Keyspace, Division: k.Division(), Shards: list, Key: []byte(key)}
+			q := copiesQuestion{Keyspace: replica.IDOf(k, 0).Keyspace, Shards: list, Key: []byte(key)}
 			for _, n := range list {
 				q.Places = append(q.Places, replica.IDOf(k, n).Place())
 			}
@@ -63,13 +62,13 @@ func (s *Store) serveCopies(ctx context.Context, q copiesQuestion) (map[int]Copy
 	if e == nil {
 		return nil, errClosed()
 	}
+	if len(q.Places) != len(q.Shards) {
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the request has %d places for %d shards", len(q.Places), len(q.Shards))
+	}
+
 	out := map[int]Copy{}
 	for i, n := range q.Shards {
-		id := replica.ID{Keyspace: q.Keyspace, Shard: n, Division: q.Division}
-		if i < len(q.Places) {
-			id = replica.IDAt(q.Keyspace, q.Places[i])
-		}
-		own := e.shard(id)
+		own := e.shard(replica.IDAt(q.Keyspace, q.Places[i]))
 		if own == nil {
 			continue
 		}

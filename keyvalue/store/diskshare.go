@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Memory does not bound the values that stay in the log, and a full disk stops all keyspaces. So from feature level 16 those
+// Memory does not bound the values that stay in the log, and a full disk stops all keyspaces. So those
 // values have a limit of their own, well before the disk is full. See ADR 137.
 
 // diskLimitPercent is the share of the data that would fill a disk from which values that stay in the log are refused.
@@ -47,7 +47,7 @@ func (d *diskSpace) count(free int64, isKnown bool) (live int64) {
 		}
 	})
 
-	if isKnown && d.e.memory.countsResident.Load() {
+	if isKnown {
 		fills := (free + d.e.disk.Size() - diskHeadroom) / 2
 		use.Limit = max(1, fills*diskLimitPercent/100)
 	}

@@ -28,7 +28,7 @@ func (d boundedDisk) Free() (int64, error) { return d.total.Load() - d.Size(), n
 func diskFor(limitMiB int64) int64 { return 48*mib + limitMiB*mib*5/2 }
 
 // withDiskLimits runs a test on nodes with 2 MiB of memory. It can resize their disks.
-func withDiskLimits(t *testing.T, level int, limitsMiB []int64, test func(*testing.T, lots, []*atomic.Int64)) {
+func withDiskLimits(t *testing.T, limitsMiB []int64, test func(*testing.T, lots, []*atomic.Int64)) {
 	var disks []*storetest.Disk
 	var totals []*atomic.Int64
 	for _, limit := range limitsMiB {
@@ -37,7 +37,7 @@ func withDiskLimits(t *testing.T, level int, limitsMiB []int64, test func(*testi
 		disk.OpenLog = func() (store.Log, error) { return disk, nil }
 		disks, totals = append(disks, disk.Disk), append(totals, disk.total)
 	}
-	withLotsAt(t, level, disks, func(t *testing.T, w lots) { test(t, w, totals) })
+	withLots(t, disks, func(t *testing.T, w lots) { test(t, w, totals) })
 }
 
 // addLargeKeys writes the keys k0, k1 and so on, and returns how many were accepted.
@@ -59,7 +59,7 @@ func wantRefusal(t *testing.T, what string, err error, text string) {
 }
 
 func TestOneGroupCannotFillTheDisk(t *testing.T) {
-	withDiskLimits(t, fsm.NewestLevel, []int64{24, 24, 24}, func(t *testing.T, w lots, _ []*atomic.Int64) {
+	withDiskLimits(t, []int64{24, 24, 24}, func(t *testing.T, w lots, _ []*atomic.Int64) {
 		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
 		count, err := w.addLargeKeys(400)
 		wantRefusal(t, "the fill", err, "its limit is 24 MiB of data, and keyspace lots-data takes")
@@ -84,7 +84,7 @@ func TestOneGroupCannotFillTheDisk(t *testing.T) {
 }
 
 func TestDiskLimitNeedsMinInSync(t *testing.T) {
-	withDiskLimits(t, fsm.NewestLevel, []int64{100, 100, 100}, func(t *testing.T, w lots, totals []*atomic.Int64) {
+	withDiskLimits(t, []int64{100, 100, 100}, func(t *testing.T, w lots, totals []*atomic.Int64) {
 		if _, err := w.addLargeKeys(48); err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +101,7 @@ func TestDiskLimitNeedsMinInSync(t *testing.T) {
 }
 
 func TestSmallGroupUsesTheDisksReserve(t *testing.T) {
-	withDiskLimits(t, fsm.NewestLevel, []int64{100, 100, 100}, func(t *testing.T, w lots, totals []*atomic.Int64) {
+	withDiskLimits(t, []int64{100, 100, 100}, func(t *testing.T, w lots, totals []*atomic.Int64) {
 		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
 		putAll(t, w.World, "n1", "orders", 1)
 		limited{w.World, t}.write("orders", "k", 96, 0)
@@ -120,21 +120,8 @@ func TestSmallGroupUsesTheDisksReserve(t *testing.T) {
 	})
 }
 
-func TestBelowLevel16LargeValuesAreMemory(t *testing.T) {
-	withDiskLimits(t, fsm.LevelTurns, []int64{24, 24, 24}, func(t *testing.T, w lots, _ []*atomic.Int64) {
-		s := w.Nodes()["n1"].Store
-		wantRefusal(t, "a restore", s.CheckFits(t.Context(), store.Need{Keyspace: w.keyspace(lotsData), Keys: 100, Bytes: 8 * mib}), "MiB for keys and values")
-
-		_, err := w.addLargeKeys(100)
-		wantRefusal(t, "the fill", err, "memory limit")
-		if u := (limited{w.World, t}).usage(lotsData); u.DiskOnly != 0 || u.Nodes[0].DiskLimit != 0 {
-			t.Errorf("the usage is %+v", u)
-		}
-	})
-}
-
 func TestEstimatesKnowTheDisk(t *testing.T) {
-	withDiskLimits(t, fsm.NewestLevel, []int64{24, 24, 24}, func(t *testing.T, w lots, totals []*atomic.Int64) {
+	withDiskLimits(t, []int64{24, 24, 24}, func(t *testing.T, w lots, totals []*atomic.Int64) {
 		if _, err := w.addLargeKeys(64); err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +156,7 @@ func TestEstimatesKnowTheDisk(t *testing.T) {
 }
 
 func TestPlansKeepToTheDisksLimit(t *testing.T) {
-	withDiskLimits(t, fsm.NewestLevel, []int64{24, 24, 24}, func(t *testing.T, w lots, _ []*atomic.Int64) {
+	withDiskLimits(t, []int64{24, 24, 24}, func(t *testing.T, w lots, _ []*atomic.Int64) {
 		if _, err := w.addLargeKeys(64); err != nil {
 			t.Fatal(err)
 		}

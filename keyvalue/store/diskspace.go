@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,10 +186,10 @@ func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
 		d.refusesCopies.Store(isFull)
 	}
 	if isCritical {
-		d.announce(ctx, callCritical, fsm.LevelProducts)
+		d.announce(ctx, callCritical)
 	}
 	if isFull {
-		d.announce(ctx, callFull, fsm.LevelOperations)
+		d.announce(ctx, callFull)
 	}
 	return free, isFull
 }
@@ -205,14 +204,9 @@ func (d *diskSpace) neededToCompact(live, rewritten int64) int64 {
 	return live - rewritten + minFreeDisk
 }
 
-// announce makes a call at all other stores, if the cluster has the feature level for it.
-func (d *diskSpace) announce(ctx context.Context, call string, level int) {
-	st := d.e.cluster.State()
-	if st.Level() < level {
-		return
-	}
-
-	for _, store := range st.Stores.All() {
+// announce makes a call at all other stores.
+func (d *diskSpace) announce(ctx context.Context, call string) {
+	for _, store := range d.e.cluster.State().Stores.All() {
 		if store.Node == "" || store.Number == d.e.number {
 			continue
 		}
@@ -336,7 +330,7 @@ func (d *diskSpace) copiesFit(ctx context.Context, free int64) bool {
 		}
 		sizes := map[int]int64{}
 		for _, l := range loads {
-			sizes[l.Shard] = diskBytes(l.Keys, cmp.Or(l.NominalBytes, l.Bytes))
+			sizes[l.Shard] = diskBytes(l.Keys, l.NominalBytes)
 		}
 
 		for n, row := range rows {

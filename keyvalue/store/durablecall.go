@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
-// callTurn needs feature level 15. A turn waits in its key's queue, and then for its program.
+// callTurn runs a turn, which waits in its key's queue, and then for its program.
 const callTurn = rpc.QueuedPrefix + "turn"
 
 // watchLeaderEvery is how often a slow call checks whether its node still leads.

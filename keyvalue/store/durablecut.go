@@ -43,7 +43,7 @@ type cutRequest struct {
 	Generation uint64 `json:"generation"`
 	Divided    int    `json:"divided"`
 	Shards     []int  `json:"shards"`
-	// Whole is the ID of the first part, in the further parts of keyspaces that are cut together. It needs feature level 16.
+	// Whole is the ID of the first part, in the further parts of keyspaces that are cut together.
 	Whole uint64 `json:"whole,omitempty"`
 }
 
@@ -67,7 +67,7 @@ type durableCut struct {
 }
 
 // Cut freezes all shards of some keyspaces with durable keys, and pauses their messages meanwhile. It waits a minute for a
-// shard without a leader, and fails if a layout changes. The caller closes the parts. It needs feature level 15.
+// shard without a leader, and fails if a layout changes. The caller closes the parts.
 func (d durableKeys) Cut(ctx context.Context, keyspaces ...*fsm.Keyspace) ([]turns.Cut, error) {
 	patient, cancel := context.WithTimeout(ctx, bulkPatience)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 )
 
 // ReadDurableShard is [Store.ReadShard] for the heads and the values of the durable keys that have a prefix. They come in
-// the order of those keys, so a reader needs memory for one key only. It needs feature level 16.
+// the order of those keys, so a reader needs memory for one key only.
 func (s *Store) ReadDurableShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
 	return s.readPages(ctx, k, pageRequest{shard: shard, prefix: prefix, isByDurableKey: true}, take)
 }

@@ -221,11 +221,6 @@ func (e *engine) attach(ctx context.Context, incarnation uint64) error {
 	if err := e.noteIdentity(); err != nil {
 		return err
 	}
-	for e.cluster.State().Level() < fsm.LevelShards { // an older node would stop at the command
-		if !async.Sleep(ctx, attachPause) {
-			return ctx.Err()
-		}
-	}
 	backoff := async.Backoff{First: attachPause, Max: maxAttachPause}
 	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		res, err := e.cluster.Propose(ctx, fsm.AttachStore{Node: e.node, Incarnation: incarnation, Store: e.self.Store, Opened: was, Process: e.self.Opened})
@@ -285,7 +280,6 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	defer e.each(func(s *shard) { s.Resign() }) // when nobody takes over any more
 	defer e.wg.Wait()
 	defer stop()
-	e.followLevel()
 	if err := e.see(e.cluster.State()); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ const (
 	eraseGrace = 2 * keepStale
 )
 
-// callErase gets the ID of a forced erasure, and returns how far the store has come with it. It needs feature level 15.
+// callErase gets the ID of a forced erasure, and returns how far the store has come with it.
 var callErase = rpc.Call[rpc.Text, durablekeys.NodeErasure]{Name: "shard-erase", Timeout: holdsTimeout}
 
 // Eraser returns what removes deleted values of durable keys from the nodes' files (ADR 132).
@@ -54,10 +54,6 @@ func (c clusterEraser) askAll(ctx context.Context, id string) ([]durablekeys.Nod
 	st, err := c.store.cfg.Cluster.StrongState(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if st.Level() < fsm.LevelTurns {
-		return nil, fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but forcing an erasure needs level %d", st.Level(), fsm.LevelTurns).
-			WithHint("finish the upgrade: every node must run the new version, without --hold-feature-level")
 	}
 
 	var nodes []durablekeys.NodeErasure

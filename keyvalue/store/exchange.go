@@ -2,8 +2,6 @@ package store
 
 import (
 	"slices"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // exchange says whether a transaction stores no more than it frees, although part of that is deleted later or in another
@@ -78,10 +76,9 @@ func isCriticalWith(free, neededToCompact int64) bool {
 	return free < neededToCompact+exchangeHeadroom || free < minFreeDisk/2
 }
 
-// admitsExchange reports whether a shard that depends on a full disk accepts an exchange. Below feature level 16, no store
-// reports that its disk is critical. The caller has the shard's lock.
+// admitsExchange reports whether a shard that depends on a full disk accepts an exchange. The caller has the shard's lock.
 func (d *diskSpace) admitsExchange(s *shard, kind exchange) bool {
-	return kind != noExchange && d.e.cluster.State().Level() >= fsm.LevelProducts && !slices.ContainsFunc(s.inSync(), d.isCritical)
+	return kind != noExchange && !slices.ContainsFunc(s.inSync(), d.isCritical)
 }
 
 func (d *diskSpace) isCritical(store uint64) bool {

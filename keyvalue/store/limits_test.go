@@ -264,21 +264,6 @@ func TestSmallKeyspacesGrowOnAFullNode(t *testing.T) {
 	}
 }
 
-// A node of 0.6.0 does not report what each keyspace takes, so every keyspace would seem small.
-func TestNoReserveDuringAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := limited{storetest.NewAt(t, fsm.LevelStateful, nil), t}
-		defer w.Close()
-
-		w.Start("n1", &storetest.Disk{MemoryLimit: mib})
-		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "bank", Shards: shards}})
-		w.fill("orders", "n1")
-		if accepted := w.fill("bank", "keyspace orders takes"); accepted != 0 {
-			t.Errorf("%d writes were accepted above the limit", accepted)
-		}
-	})
-}
-
 func TestQuota(t *testing.T) {
 	forAllKinds(t, []int64{0, 0, 0, 0}, func(t *testing.T, w limited) {
 		k, _ := w.State().Keyspaces.Get("orders")
@@ -337,30 +322,9 @@ func TestVolatileEvictionSparesLastingKeys(t *testing.T) {
 	})
 }
 
-func TestNothingIsRefusedDuringAnUpgrade(t *testing.T) {
+func TestSmallKeysCountAsPacked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := limited{storetest.NewAt(t, fsm.LevelCanaries, nil), t}
-		defer w.Close()
-
-		w.Start("n1", &storetest.Disk{MemoryLimit: mib})
-		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
-		w.write("orders", "old", 100, 0)
-		if u := w.usage("orders"); u.Keys != 100 {
-			t.Errorf("the usage is %+v", u)
-		}
-
-		w.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
-		pass(2 * time.Second)
-		if accepted := w.fill("orders", "n1"); accepted != 0 {
-			t.Errorf("%d writes were accepted above the limit", accepted)
-		}
-	})
-}
-
-// TestSmallKeysCountAsLessFromLevel15 fills a node at level 14, and again at level 15.
-func TestSmallKeysCountAsLessFromLevel15(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := limited{storetest.NewAt(t, fsm.LevelStateful, nil), t}
+		w := limited{storetest.New(t, nil), t}
 		defer w.Close()
 
 		const limit, length = 12_000, 40
@@ -368,20 +332,13 @@ func TestSmallKeysCountAsLessFromLevel15(t *testing.T) {
 		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
 
 		keys := 0
-		wantFullAt := func(when string, overhead int) {
-			t.Helper()
-			for keys < 1000 && w.put("orders", fmt.Sprintf("%0*d", length, keys), "", 0) == nil {
-				keys++
-			}
-			if want := (limit-1)/(length+overhead) + 1; keys != want || w.usage("orders").Bytes != int64(keys*(length+overhead)) {
-				t.Errorf("%s, %d keys were accepted, want %d; the usage is %+v", when, keys, want, w.usage("orders"))
-			}
+		for keys < 1000 && w.put("orders", fmt.Sprintf("%0*d", length, keys), "", 0) == nil {
+			keys++
 		}
-		wantFullAt("at level 14", 80)
-
-		w.Must(fsm.RaiseLevel{To: fsm.LevelTurns})
-		pass(2 * time.Second)
-		wantFullAt("at level 15", 28+length/8)
+		const size = length + 28 + length/8
+		if want := (limit-1)/size + 1; keys != want || w.usage("orders").Bytes != int64(keys*size) {
+			t.Errorf("%d keys were accepted, want %d; the usage is %+v", keys, want, w.usage("orders"))
+		}
 
 		w.Start("n1", w.Kill("n1"))
 		pass(100 * time.Millisecond)

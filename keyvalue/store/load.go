@@ -18,7 +18,7 @@ type Load struct {
 	Node  string `json:"node"`
 	Keys  int    `json:"keys"`
 	Bytes int    `json:"bytes"`
-	// NominalBytes counts each entry with a fixed overhead, as Bytes does below feature level 15. Releases before 0.7.0 leave it out.
+	// NominalBytes counts each entry with a fixed overhead, from which its size in the log is estimated.
 	NominalBytes int `json:"nominalBytes,omitempty"`
 	// DiskOnlyBytes is the part of Bytes that takes no memory.
 	DiskOnlyBytes int `json:"diskOnlyBytes,omitempty"`

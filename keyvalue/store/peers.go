@@ -37,12 +37,12 @@ type report struct {
 	Evictable  int64                     `json:"evictable,omitempty"`
 	Overdue    int64                     `json:"overdue,omitempty"`
 	Keyspaces  map[uint64]keyspaceReport `json:"keyspaces,omitempty"`
-	// Held has what the replicas of each keyspace take, with tombstones. Releases before 0.7.0 leave it out.
+	// Held has what the replicas of each keyspace take, with tombstones.
 	Held map[uint64]int64 `json:"held,omitempty"`
 	// Shards has the bytes of the values in each replica, by keyspace and [replica.ID.Place], if they were asked for.
 	Shards map[uint64]map[uint64]int64 `json:"shards,omitempty"`
 
-	// Releases up to 0.7.0 leave out Disk, and DiskShards, which is Shards for the disk.
+	// DiskShards is Shards for the disk.
 	Disk       diskUse                     `json:"disk,omitzero"`
 	DiskShards map[uint64]map[uint64]int64 `json:"diskShards,omitempty"`
 }
@@ -263,7 +263,7 @@ func (u *usagePoller) run(ctx context.Context) {
 
 	for isUrgent := false; ; {
 		st := u.e.cluster.State()
-		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
+		if st.Replicas.Len() > 0 {
 			u.pollPeers(ctx, st, isUrgent || u.e.memory.needsRecentReports(st))
 		}
 

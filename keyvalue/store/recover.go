@@ -23,7 +23,6 @@ type held struct {
 	IsEmpty bool         `json:"empty,omitempty"`
 	Leap    replica.Leap `json:"leap,omitzero"`
 	// Version is that of the shard's row which the store has seen, and IsWaiting marks a leader that still awaits its check.
-	// Releases up to 0.5.0 leave both out.
 	Version   uint64 `json:"version,omitempty"`
 	IsWaiting bool   `json:"waiting,omitempty"`
 	// Layout, in an item without a shard, is the newest layout of a resharded keyspace that the store has seen.

@@ -253,15 +253,10 @@ func (r *repairer) retire(ctx context.Context) retirement {
 	// Apply decides. This check keeps refusals out of the Raft log.
 	out := retirement{state: st, witnesses: cmd.Witnesses}
 	out.last = st.LastCopiesOn(r.cfg.Node, func(store *fsm.Store) bool { return cmd.Confirms(st, store) })
-	switch {
-	case !out.last.None():
+	if !out.last.None() {
 		out.advice = "it may hold the only copy of some data, so keep its store directory; start the nodes that are down, and see docs/troubleshooting.md#a-damaged-store"
-	case st.Level() < fsm.LevelOperations:
-		out.advice = "other nodes have all its data, and it repairs itself once all nodes are upgraded; to repair it now, rename " + r.cfg.Directory.Path()
-	default:
-		if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
-			out.advice = waiting + err.Error()
-		}
+	} else if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
+		out.advice = waiting + err.Error()
 	}
 	out.isDone = out.advice == ""
 	return out

@@ -23,7 +23,7 @@ const (
 	// opRead and opChange are carried out by [Config.Commands].
 	opRead
 	opChange
-	// opDurable is a step on a durable key, which the [hook] carries out. It needs feature level 14. Its key is the name of the head.
+	// opDurable is a step on a durable key, which the [hook] carries out. Its key is the name of the head.
 	opDurable
 	// opStep is a step of a turn. It has the same key, and never leaves its node.
 	opStep

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/rpc"
 	"github.com/pacelinehq/paceline/sharding/slowness"
@@ -59,15 +58,14 @@ func (s *slowStores) note(store uint64, wait time.Duration) {
 	s.judge.Note(store, wait)
 }
 
-// verdict reports whether a store is slow, and whether it has asked to be in sync all the same. Below feature level 16 none
-// is slow: a leader of an earlier release would hand the shards back.
+// verdict reports whether a store is slow, and whether it has asked to be in sync all the same.
 func (s *slowStores) verdict(store uint64, now time.Time) (isSlow, isReadmitted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	_, isFound := s.found[store]
 	isSlow = isFound || now.Before(s.announced[store])
-	return isSlow && s.e.cluster.State().Level() >= fsm.LevelProducts, now.Before(s.readmitted[store])
+	return isSlow, now.Before(s.readmitted[store])
 }
 
 // run judges the stores in rounds, until ctx ends.
@@ -101,12 +99,7 @@ func (s *slowStores) logChanges(before, after map[uint64]time.Duration) {
 
 // announce tells the other stores that this one is slow. Their responses keep the comparison going while it leads nothing.
 func (s *slowStores) announce(ctx context.Context) {
-	st := s.e.cluster.State()
-	if st.Level() < fsm.LevelProducts {
-		return
-	}
-
-	for _, store := range st.Stores.All() {
+	for _, store := range s.e.cluster.State().Stores.All() {
 		if store.Node == "" || store.Number == s.e.number {
 			continue
 		}
@@ -140,10 +133,6 @@ func (s *Store) serveSlow(_ context.Context, store uint64) (*time.Duration, erro
 
 // askReadmission asks the leaders of some shards not to leave this store out for a while. It does not wait for them.
 func (s *slowStores) askReadmission(leaders []string) {
-	if s.e.cluster.State().Level() < fsm.LevelProducts {
-		return
-	}
-
 	for _, node := range leaders {
 		s.e.wg.Go(func() {
 			_, _ = callReadmit.Ask(s.e.ctx, s.e.cluster.Call, node, s.e.number) // the caller asks again while it is out of sync

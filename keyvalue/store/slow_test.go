@@ -1,7 +1,6 @@
 package store_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -48,9 +47,9 @@ type slowWorld struct {
 	written map[string]string
 }
 
-func withDelayedDisks(t *testing.T, level int, k fsm.Keyspace, test func(*testing.T, *slowWorld)) {
+func withDelayedDisks(t *testing.T, k fsm.Keyspace, test func(*testing.T, *slowWorld)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &slowWorld{limited: limited{storetest.NewAt(t, level, nil), t}, disks: map[string]*delayedDisk{}, written: map[string]string{}}
+		w := &slowWorld{limited: limited{storetest.New(t, nil), t}, disks: map[string]*delayedDisk{}, written: map[string]string{}}
 		defer w.Close()
 		for _, name := range []string{"n1", "n2", "n3"} {
 			w.disks[name] = newDelayedDisk()
@@ -206,7 +205,7 @@ func (w *slowWorld) wantWritten(node string) {
 func TestSlowReplicaIsLeftOutUntilItIsFast(t *testing.T) {
 	for _, delay := range []time.Duration{120 * time.Millisecond, slowSync, 700 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
-			withDelayedDisks(t, fsm.NewestLevel, orders, func(t *testing.T, w *slowWorld) {
+			withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
 				stop := w.usualLoad()
 				defer stop()
 				healthy := w.slowestIn(3 * time.Second)
@@ -231,7 +230,7 @@ func TestSlowReplicaIsLeftOutUntilItIsFast(t *testing.T) {
 
 // The other stores lead no shard with writes, so they know only what the slow one tells them.
 func TestSlowLeaderOfABusyShardHandsOver(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(t *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
 		stop := w.load("n1", w.keysLedBy("n3", 1), 150*time.Millisecond)
 		defer stop()
 		defer w.load("n2", w.keysLedBy("n3", 2)[1:], 70*time.Millisecond)()
@@ -249,7 +248,7 @@ func TestSlowLeaderOfABusyShardHandsOver(t *testing.T) {
 }
 
 func TestSlowReplicaReturnsWhenNobodyWrites(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(_ *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(_ *testing.T, w *slowWorld) {
 		w.leaveOutN3()()
 		pass(90 * time.Second)
 		w.awaitWhole()
@@ -261,7 +260,7 @@ func TestSlowReplicaReturnsWhenItIsNeeded(t *testing.T) {
 	for _, minInSync := range []int{1, 2} {
 		t.Run(fmt.Sprint("minInSync ", minInSync), func(t *testing.T) {
 			k := fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 3, MinInSync: minInSync}
-			withDelayedDisks(t, fsm.NewestLevel, k, func(t *testing.T, w *slowWorld) {
+			withDelayedDisks(t, k, func(t *testing.T, w *slowWorld) {
 				stop := w.leaveOutN3()
 				defer stop()
 
@@ -289,9 +288,9 @@ func TestSlowReplicaReturnsWhenItIsNeeded(t *testing.T) {
 func TestNoReplicaIsLeftOut(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	for name, tc := range map[string]struct {
-		level, replicas, minInSync int
-		fault                      func(*slowWorld)
-		named                      []string
+		replicas, minInSync int
+		fault               func(*slowWorld)
+		named               []string
 	}{
 		"under 100 ms":           {fault: func(w *slowWorld) { w.delay(45*time.Millisecond, "n3") }},
 		"all disks equally slow": {fault: func(w *slowWorld) { w.delay(200*time.Millisecond, all...) }},
@@ -310,13 +309,12 @@ func TestNoReplicaIsLeftOut(t *testing.T) {
 			defer w.load("n2", w.keysLedBy("n1", 9)[1:], 10*time.Millisecond)()
 			pass(15 * time.Second)
 		}},
-		"minInSync needs it":          {replicas: 3, minInSync: 3, named: []string{"n3"}},
-		"one copy would remain":       {replicas: 2, minInSync: 1, named: []string{"n3"}},
-		"a node of 0.7.0 may lead it": {level: fsm.LevelProducts - 1, named: []string{"n3"}},
+		"minInSync needs it":    {replicas: 3, minInSync: 3, named: []string{"n3"}},
+		"one copy would remain": {replicas: 2, minInSync: 1, named: []string{"n3"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := fsm.Keyspace{Name: "orders", Shards: shards, Replicas: tc.replicas, MinInSync: tc.minInSync}
-			withDelayedDisks(t, cmp.Or(tc.level, fsm.NewestLevel), k, func(t *testing.T, w *slowWorld) {
+			withDelayedDisks(t, k, func(t *testing.T, w *slowWorld) {
 				defer w.usualLoad()()
 				before := w.State().Revision()
 				if tc.fault == nil {
@@ -336,7 +334,7 @@ func TestNoReplicaIsLeftOut(t *testing.T) {
 }
 
 func TestDrainEndsBesideASlowReplica(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(_ *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(_ *testing.T, w *slowWorld) {
 		defer w.leaveOutN3()()
 
 		w.Start("n4", &storetest.Disk{})
@@ -347,7 +345,7 @@ func TestDrainEndsBesideASlowReplica(t *testing.T) {
 
 // No other node can take the drained one's replicas, so it may stop only once the slow one is in sync.
 func TestDrainWithoutASpareNodeReadmitsASlowReplica(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(_ *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(_ *testing.T, w *slowWorld) {
 		defer w.leaveOutN3()()
 
 		w.Must(fsm.DrainNode{Node: "n2", Drain: true})
@@ -362,7 +360,7 @@ func TestDrainWithoutASpareNodeReadmitsASlowReplica(t *testing.T) {
 }
 
 func TestReshardEndsBesideASlowReplica(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(t *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
 		defer w.leaveOutN3()()
 		reshard(t, w.World, byRange("k2", "k5"))
 	})
@@ -370,7 +368,7 @@ func TestReshardEndsBesideASlowReplica(t *testing.T) {
 
 // A rolling restart waits for this.
 func TestSlowReplicaBecomesReady(t *testing.T) {
-	withDelayedDisks(t, fsm.NewestLevel, orders, func(t *testing.T, w *slowWorld) {
+	withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
 		defer w.leaveOutN3()()
 
 		n3 := w.Start("n3", w.Kill("n3"))

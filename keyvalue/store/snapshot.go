@@ -31,7 +31,7 @@ const (
 
 // ReadShard passes the values that a shard had at one moment to take, page by page, in the order of their revisions.
 // Equal revisions of a multi keyspace are in one page. Only keys with the prefix are read. A change of the layout
-// fails it only before the first page. It needs feature level 11.
+// fails it only before the first page.
 func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
 	return s.readPages(ctx, k, pageRequest{shard: shard, prefix: prefix}, take)
 }
@@ -141,7 +141,7 @@ type pageRequest struct {
 	prefix     string
 	cursor     uint64
 	offset     int
-	// isByDurableKey asks for the listing of [Store.ReadDurableShard]. Releases up to 0.7.0 ignore it.
+	// isByDurableKey asks for the listing of [Store.ReadDurableShard].
 	isByDurableKey bool
 }
 

@@ -100,10 +100,6 @@ func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Ke
 		if err := k.CheckSplit(shards); err != nil || k.Shards == shards {
 			return k, err
 		}
-		if st.Level() < fsm.LevelKinds { // an older node would stop at the command
-			return nil, fsm.Errorf(fsm.Conflict, "", "", "the cluster has nodes that cannot split shards").
-				WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
-		}
 		began := time.Now()
 		seen, err := s.holdWrites(ctx, st, k)
 		if err == nil {
@@ -183,7 +179,7 @@ func (s *Store) serveHold(ctx context.Context, keyspace uint64) ([]byte, error) 
 			if s.id.Keyspace != keyspace || s.Row().Leader != e.number {
 				return
 			}
-			s.announceSplit(now) // an older node announces nothing before it asks for the hold
+			s.announceSplit(now) // the call that prepares the split may have failed
 			committed := e.hold(s, now)
 			waits = waits || !committed || !s.MaySplit()
 		})

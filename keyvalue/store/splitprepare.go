@@ -35,7 +35,7 @@ func (s *Store) prepareSplitAt(ctx context.Context, node string, k *fsm.Keyspace
 	if ctx.Err() != nil || !serving(ctx, s.cfg.Cluster, node) {
 		return fsm.Errorf(fsm.Unavailable, "node", node, "leads shards of keyspace %s and is not responding", k.Name)
 	}
-	if err != nil || awaited == "" { // an older node does not know the call
+	if err != nil || awaited == "" { // after an error, the hold finds out whether the shards may be split
 		return nil
 	}
 	return fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "cannot be split until the replicas on %s have caught up", awaited).

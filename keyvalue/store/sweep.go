@@ -40,7 +40,6 @@ func (e *engine) sweep(ctx context.Context) {
 		select {
 		case <-tick.C:
 			round++
-			e.followLevel()
 			e.sweepMulti(round)
 			e.memory.pruneCounters(e.seen.Load())
 		case <-e.memory.wakeSweep:
@@ -104,11 +103,7 @@ func (e *engine) sweepMulti(round int) {
 		}
 
 		s.multi.Seen(e.seen.Load().Revision())
-		if e.cluster.State().Level() >= fsm.LevelOperations {
-			s.multi.ForgetDurably(now)
-		} else {
-			s.multi.Forget(now)
-		}
+		s.multi.Forget(now)
 	})
 }
 

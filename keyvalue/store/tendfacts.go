@@ -72,8 +72,7 @@ func (o *observer) observe(st *fsm.State, s *shard, now time.Time) *insync.Shard
 		IsHeld:        s.Held(),
 		IsHoldOverdue: s.Held() && now.Sub(s.held) > holdTimeout,
 
-		IsShuttingDown:  e.leaving.Load(),
-		SharesFullDisks: e.cluster.State().Level() >= fsm.LevelOperations,
+		IsShuttingDown: e.leaving.Load(),
 	}
 	return &o.facts
 }

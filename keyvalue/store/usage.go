@@ -22,7 +22,7 @@ type Usage struct {
 	Keys, Expiring int64
 	// Bytes is what one copy of all values takes, with their keys and an overhead for each.
 	Bytes int64
-	// DiskOnly is the part of Bytes that takes no memory: large values of durable keys, from feature level 16.
+	// DiskOnly is the part of Bytes that takes no memory: large values of durable keys.
 	DiskOnly int64
 	// Overdue is what one copy of the overdue receipts of durable keys takes beside Bytes. It counts against no limit.
 	Overdue int64
@@ -39,7 +39,7 @@ type Usage struct {
 	// Nodes are those that have responded, in the order of their names. The shards that Silent ones lead are not counted.
 	Nodes  []NodeUsage
 	Silent []string
-	// Held has the memory that its replicas take on each of those nodes, with tombstones. It is 0 for nodes of releases before 0.7.0.
+	// Held has the memory that its replicas take on each of those nodes, with tombstones.
 	Held map[string]int64
 	// HeldOnDisk has their part of [NodeUsage.DiskBytes].
 	HeldOnDisk map[string]int64
@@ -64,8 +64,7 @@ func (r report) nodeUsage(node string) NodeUsage {
 	}
 }
 
-// Usage asks all nodes what a keyspace takes. While nodes of an earlier release are in the cluster, it has only the
-// keys and bytes.
+// Usage asks all nodes what a keyspace takes.
 func (s *Store) Usage(ctx context.Context, keyspace string) (Usage, error) {
 	st := s.cfg.Cluster.State()
 	k, err := s.keyspace(ctx, st, keyspace)
@@ -76,26 +75,10 @@ func (s *Store) Usage(ctx context.Context, keyspace string) (Usage, error) {
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 
-	if st.Level() < fsm.LevelOperations {
-		return s.usageByLoad(ctx, k)
-	}
-
 	reports, silent := s.collectReports(ctx, st, recounted)
 	u := usageOf(k, reports)
 	u.Silent = silent
 	return u, nil
-}
-
-func (s *Store) usageByLoad(ctx context.Context, k *fsm.Keyspace) (Usage, error) {
-	shards, silent, err := s.Load(ctx, k.Name)
-
-	u := usageOf(k, nil)
-	u.Silent = silent
-	for _, shard := range shards {
-		u.Keys += int64(shard.Keys)
-		u.Bytes += int64(shard.Bytes)
-	}
-	return u, err
 }
 
 // collectReports asks the stores of all nodes that are not down.
@@ -279,23 +262,19 @@ const residentLength = 32 + logged.SpotBytes
 
 // sizes estimates one copy of the data as quotas count it, and the part of that which takes memory. It cannot tell small values
 // of durable keys from a mix with large ones, and assumes the mix: the stores refuse what turns out not to fit.
-func (n Need) sizes(level int) (whole, resident int64) {
+func (n Need) sizes() (whole, resident int64) {
 	meanLength := n.Bytes / max(1, n.Keys) // entries of mixed lengths count as less
-	whole = n.Bytes + n.Keys*entryOverhead(n.Keyspace, meanLength, level >= fsm.LevelTurns)
-	if level < fsm.LevelProducts || !n.Keyspace.IsDurable() {
+	whole = n.Bytes + n.Keys*entryOverhead(n.Keyspace, meanLength)
+	if !n.Keyspace.IsDurable() {
 		return whole, whole
 	}
-	return whole, min(whole, n.Keys*(residentLength+entryOverhead(n.Keyspace, residentLength, true)))
+	return whole, min(whole, n.Keys*(residentLength+entryOverhead(n.Keyspace, residentLength)))
 }
 
 // CheckFits returns an error for which [IsOutOfMemory] is true if data does not fit into the quotas of its keyspaces,
 // or into the nodes' memory and disks beside all that they hold now. It assumes that keys are spread evenly, and reserves nothing.
 func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 	st := s.cfg.Cluster.State()
-	if st.Level() < fsm.LevelOperations {
-		return nil
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	reports, _ := s.collectReports(ctx, st, recounted)
@@ -304,7 +283,7 @@ func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 	hasDiskOnly := false
 	for _, need := range needs {
 		k := need.Keyspace
-		bytes, resident := need.sizes(st.Level())
+		bytes, resident := need.sizes()
 		if k.QuotaMiB > 0 && bytes > k.Quota()+maxWriteBytes { // the last write may have passed the quota
 			return fsm.Errorf(fsm.OutOfMemory, "keyspace", k.Name, "needs %d MiB, but its quota is %d MiB", mebibytes(bytes), k.QuotaMiB)
 		}

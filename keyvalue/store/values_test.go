@@ -151,44 +151,28 @@ func (w *large) awaitShortLogs() {
 	})
 }
 
-func TestLargeValuesLeaveMemoryAtLevel16(t *testing.T) {
+func TestAKeyspaceCountsTheValuesThatHaveLeftMemory(t *testing.T) {
 	disks := threeDisks()
-	withLotsAt(t, fsm.LevelTurns, disks, func(t *testing.T, l lots) {
+	withLots(t, disks, func(t *testing.T, l lots) {
 		w := fillWithLargeValues(l, disks)
-		wantCounted := func() {
-			t.Helper()
-			if u, err := w.store("n1").Usage(w.context(), lotsData); err != nil || u.Bytes < largeTotal {
-				t.Errorf("the keyspace counts %d bytes: %v", u.Bytes, err)
-			}
-		}
-
-		wantCounted()
-		for node := range w.Nodes() {
-			if used := w.memoryOf(node); used < largeTotal {
-				t.Errorf("%s counts only %d bytes, so it could not roll back", node, used)
-			}
-		}
-
-		w.Must(fsm.RaiseLevel{To: fsm.LevelProducts})
 		pass(3 * time.Second)
-		wantCounted()
+		if u, err := w.store("n1").Usage(w.context(), lotsData); err != nil || u.Bytes < largeTotal {
+			t.Errorf("the keyspace counts %d bytes: %v", u.Bytes, err)
+		}
 		w.wantIntact()
 	})
 }
 
 func TestLargeValuesMeetTheLimitsThatCountThem(t *testing.T) {
 	for name, c := range map[string]struct {
-		level         int
 		memory, quota int64
 		isRefused     bool
 	}{
-		"memory at level 15":  {fsm.LevelTurns, mib, 0, true},
-		"memory at level 16":  {fsm.LevelProducts, mib, 0, false},
-		"a quota at level 15": {fsm.LevelTurns, 0, 1, true},
-		"a quota at level 16": {fsm.LevelProducts, 0, 1, true},
+		"memory":  {mib, 0, false},
+		"a quota": {0, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withLotsAt(t, c.level, []*storetest.Disk{{MemoryLimit: c.memory}}, func(t *testing.T, w lots) {
+			withLots(t, []*storetest.Disk{{MemoryLimit: c.memory}}, func(t *testing.T, w lots) {
 				k := *w.keyspace(lotsData)
 				k.QuotaMiB = c.quota
 				w.Must(fsm.PutKeyspace{Keyspace: k})

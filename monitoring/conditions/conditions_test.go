@@ -65,9 +65,9 @@ func (w *world) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) 
 }
 
 // start runs a world until the test ends. It must be called in a synctest bubble.
-func start(t *testing.T, level int, checks ...conditions.Check) *world {
+func start(t *testing.T, checks ...conditions.Check) *world {
 	w := &world{Cluster: fsmtest.New()}
-	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1}})
+	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1}})
 	w.progress = conditions.NewLogProgress(replica{w})
 	w.monitor = conditions.NewMonitor(w.Now, slog.New(slog.DiscardHandler), append(checks, w.progress.Check)...)
 
@@ -117,7 +117,7 @@ func TestDiskConditionsComeAndGoInTime(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var broken atomic.Bool
 				repaired := make(chan struct{})
-				w := start(t, fsm.NewestLevel, conditions.Disk("/data", func(string) (conditions.Space, error) {
+				w := start(t, conditions.Disk("/data", func(string) (conditions.Space, error) {
 					if !broken.Load() {
 						return roomy, nil
 					}
@@ -152,17 +152,15 @@ func TestProbeDir(t *testing.T) {
 
 func TestWritesAreBounded(t *testing.T) {
 	for name, c := range map[string]struct {
-		level  int
 		fails  func(run int) bool
 		writes int64
 	}{
-		"a fault that flaps":      {fsm.NewestLevel, func(run int) bool { return run%4 == 0 }, 1},
-		"a single failure":        {fsm.NewestLevel, func(run int) bool { return run%30 == 0 }, 0},
-		"below its feature level": {fsm.LevelCanaries, func(int) bool { return true }, 0},
+		"a fault that flaps": {func(run int) bool { return run%4 == 0 }, 1},
+		"a single failure":   {func(run int) bool { return run%30 == 0 }, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			run := 0
-			w := start(t, c.level, conditions.Store("/data/store", func() error {
+			w := start(t, conditions.Store("/data/store", func() error {
 				run++
 				if c.fails(run) {
 					return fmt.Errorf("attempt %d failed", run)
@@ -184,7 +182,7 @@ func (deadEngine) Ping(context.Context) error { return errors.New("is not respon
 
 func TestSilentNodeKeepsItsConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, fsm.NewestLevel,
+		w := start(t,
 			conditions.Appends("the log", func() time.Duration { return time.Minute }),
 			conditions.Store("/data/store", func() error { return fmt.Errorf("opening: %w", &wal.DamagedError{File: "1.seg"}) }),
 			conditions.Driver(deadEngine{}),
@@ -199,7 +197,7 @@ func TestSilentNodeKeepsItsConditions(t *testing.T) {
 
 func TestLogNotApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, fsm.NewestLevel)
+		w := start(t)
 		for range 20 { // always behind, but making progress
 			w.frozen.Store(w.State())
 			w.write()

@@ -53,9 +53,7 @@ func NewRecorder(c Cluster, nodes Nodes, log *slog.Logger) *Recorder {
 func (r *Recorder) Run(ctx context.Context, term uint64) error {
 	ctx = fsm.WithActor(ctx, "node conditions")
 	for async.Sleep(ctx, pollEvery) {
-		if s := r.cluster.State(); s.Level() >= fsm.LevelOperations {
-			r.round(ctx, s, term)
-		}
+		r.round(ctx, r.cluster.State(), term)
 	}
 	return nil
 }

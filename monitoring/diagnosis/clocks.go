@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -94,11 +93,8 @@ func clusterTimeAhead(d *diagnosis) {
 		return
 	}
 
-	effect := "alarms and messages with a calendar time wait for the nodes' clocks"
-	if d.State.Level() < fsm.LevelProducts {
-		effect = "alarms and messages with a calendar time are early until the cluster has feature level 16"
-	}
 	end := clockoffset.End(d.Now, offset).Format("2006-01-02 15:04 MST")
 	d.report("", time.Time{}, "if the nodes' clocks are right, wait; otherwise correct them, for example with timedatectl, which ends this at once",
-		"the cluster's time is %s ahead of the nodes' clocks: it runs a tenth slower until %s, and %s", format.Span(offset.Round(time.Second)), end, effect)
+		"the cluster's time is %s ahead of the nodes' clocks: it runs a tenth slower until %s, and alarms and messages with a calendar time wait for the nodes' clocks",
+		format.Span(offset.Round(time.Second)), end)
 }

@@ -33,7 +33,7 @@ func (d *diagnosis) failingCrons(outcome fsm.CronOutcome) (list []*fsm.Cron) {
 	return list
 }
 
-// failingSince returns the time of the first failure in a cron's series; below feature level 12, that of the last.
+// failingSince returns the time of the first failure in a cron's series; of the last, if the row is from below feature level 12.
 func failingSince(c *fsm.Cron) time.Time {
 	return earliest(c.Status.FirstFailureAt, c.Status.LastFailure.EndedAt)
 }

@@ -78,24 +78,20 @@ func (d *diagnosis) loneFailure(g *group) (*fsm.Instance, failingRun) {
 // mayBeOneClient reports whether an instance's errors since a time may be those of a single session or key, while others
 // have state there. That never holds for an instance without state, which has no clients in any report.
 func (d *diagnosis) mayBeOneClient(i *fsm.Instance, from time.Time) bool {
-	seen, isKnown := d.clientsOf(from, i)
+	seen := d.clientsOf(from, i)
 	verdict, _ := seen.Judge()
-	return isKnown && verdict == witness.Unproven
+	return verdict == witness.Unproven
 }
 
 // clientsOf adds up the clients of some instances, with only the failures since a time.
-func (d *diagnosis) clientsOf(from time.Time, instances ...*fsm.Instance) (seen witness.Seen, isKnown bool) {
+func (d *diagnosis) clientsOf(from time.Time, instances ...*fsm.Instance) (seen witness.Seen) {
 	for _, n := range d.nodes {
 		r := d.Reports[n.name]
 		for _, i := range instances {
-			hasErrors := slices.ContainsFunc(r.Samples, func(s Sample) bool { return s.End > from.Unix() && s.Instances[i.ID].Errors > 0 })
-			if hasErrors && r.Clients == nil { // an older proxy's errors may be those of any number of clients
-				return witness.Seen{}, false
-			}
 			seen.Add(r.Clients[i.ID], r.At.Sub(from))
 		}
 	}
-	return seen, true
+	return seen
 }
 
 // shardOfOnlyFailingKey returns the shard of the key to which a group has responded with all its errors since a time, while
@@ -106,7 +102,7 @@ func (d *diagnosis) shardOfOnlyFailingKey(g *group, from time.Time) (shard int, 
 		return 0, false
 	}
 
-	seen, _ := d.clientsOf(from, g.instances...)
+	seen := d.clientsOf(from, g.instances...)
 	if verdict, _ := seen.Judge(); verdict != witness.Unproven || seen.FailedShard == nil {
 		return 0, false
 	}
@@ -172,9 +168,9 @@ func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total seri
 	return served >= peerRequests && errors < peerShare*served && 2*errors < float64(own.Errors)
 }
 
-// successes returns the requests that instances have served. Of the proxy's own responses, older nodes count only those of the rate limit.
+// successes returns the requests that instances have served.
 func successes(f Flow) float64 {
-	return float64(f.Requests) - float64(f.Errors) - float64(max(f.Unserved, f.Causes["rate_limit"]))
+	return float64(f.Requests) - float64(f.Errors) - float64(f.Unserved)
 }
 
 // hasNodeFinding reports whether a node has a problem or was away lately, which may be the cause of its instances' errors.

@@ -76,7 +76,7 @@ func TestNoInstanceIsAccusedInDoubt(t *testing.T) {
 		},
 		"the rate limit refuses the other requests": func(c *cluster) {
 			c.send(func(string, int) diagnosis.Sample {
-				s := web(diagnosis.Flow{Requests: 30, Errors: 10, Causes: map[string]uint64{"instance_5xx": 10, "rate_limit": 20}})
+				s := web(diagnosis.Flow{Requests: 30, Errors: 10, Unserved: 20, Causes: map[string]uint64{"instance_5xx": 10, "rate_limit": 20}})
 				s.Instances = map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}
 				return s
 			})
@@ -123,7 +123,6 @@ func TestOneClientGetsNoInstanceWithStateReplaced(t *testing.T) {
 
 	for name, tt := range map[string]struct {
 		seen       byNode
-		oldNode    string
 		isReplaced bool
 	}{
 		"one client through all nodes":   {seen: byNode{"n1": {Failed: visitor}, "n2": {Failed: visitor}, "n3": {Failed: visitor, Served: neighbor}}},
@@ -132,14 +131,11 @@ func TestOneClientGetsNoInstanceWithStateReplaced(t *testing.T) {
 		"requests without a cookie":      {seen: byNode{"n1": {Served: neighbor}}},
 		"one client at each node":        {seen: byNode{"n1": {Failed: visitor}, "n2": {Failed: neighbor, Served: neighbor}}, isReplaced: true},
 		"nobody else has state":          {seen: byNode{"n1": {Failed: visitor, Served: visitor}}, isReplaced: true},
-		"an older node has errors":       {seen: byNode{"n1": {Failed: visitor, Served: neighbor}}, oldNode: "n2", isReplaced: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
 			for node, r := range c.in.Reports {
-				if node != tt.oldNode {
-					r.Clients = map[string]witness.Seen{"web-1": tt.seen[node]}
-				}
+				r.Clients = map[string]witness.Seen{"web-1": tt.seen[node]}
 				c.in.Reports[node] = r
 			}
 			c.send(firstFails)

@@ -16,7 +16,7 @@ func TestNotifierWarnings(t *testing.T) {
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	c.Clock = func() time.Time { return began }
 	ops := fsm.Notifier{Name: "ops", URLSecret: "hook"}
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)},
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: make([]byte, 32)},
 		fsm.PutSecret{Secret: "hook", Sealed: []byte{1}}, fsm.PutNotifier{Notifier: ops})
 
 	record := func(heartbeat bool, failure string) {

@@ -20,9 +20,9 @@ type Report struct {
 	Took time.Duration `json:"-"`
 	// Samples are those of the node's proxy, oldest first.
 	Samples []Sample `json:"samples,omitempty"`
-	// Clients has, by ID, the instances that hold state, with their latest clients. It is nil from a node of 0.5.0 or earlier.
+	// Clients has, by ID, the instances that hold state, with their latest clients.
 	Clients map[string]witness.Seen `json:"clients,omitzero"`
-	// Owners has, by ID, the owners of durable keys that the node has heard from or tried. It is nil from a node of 0.6.0 or earlier.
+	// Owners has, by ID, the owners of durable keys that the node has heard from or tried.
 	Owners map[string]silence.Seen `json:"owners,omitzero"`
 	// Conditions also arrive when too many disks are full for the log to record them.
 	Conditions []fsm.NodeCondition `json:"conditions,omitempty"`

@@ -54,7 +54,7 @@ func ownersNotResponding(d *diagnosis) {
 func (d *diagnosis) knowsAllOwners() bool {
 	return !slices.ContainsFunc(d.nodes, func(n *node) bool {
 		r := d.Reports[n.name]
-		return !n.isDown() && !d.isBeingRemoved(n.name) && (r.Owners == nil || !r.IsRecent(d.Now))
+		return !n.isDown() && !d.isBeingRemoved(n.name) && !r.IsRecent(d.Now)
 	})
 }
 

@@ -252,11 +252,6 @@ func TestAnOwnerThatMayWorkKeepsItsKeys(t *testing.T) {
 				r.Links = []diagnosis.BrokenLink{{To: "n1", Addr: "n1:8000", Fault: diagnosis.InstancePortBlocked}}
 			}
 		}), ""},
-		"a node has an earlier release": {spoiled(func(node string, r *diagnosis.Report) {
-			if node == "n3" {
-				r.Owners = nil
-			}
-		}), ""},
 		"a report is missing": {spoiled(func(node string, r *diagnosis.Report) {
 			if node == "n3" {
 				r.At = r.At.Add(-time.Minute)

@@ -68,7 +68,7 @@ func TestTrafficFaults(t *testing.T) {
 			},
 			"requests_failing", "through node n3",
 		},
-		"an older node knows no causes": {
+		"errors without a cause": {
 			func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5, Errors: 5}) }, "requests_failing", "(75 of 75 in 25s)",
 		},
 		"requests wait": {

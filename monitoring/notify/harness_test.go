@@ -53,7 +53,7 @@ type cluster struct {
 
 func newCluster() *cluster {
 	c := &cluster{Cluster: fsmtest.New()}
-	c.Must(fsm.InitCluster{ID: "01CLUSTER"}, fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32), DataKey: "k"})
+	c.Must(fsm.InitCluster{ID: "01CLUSTER"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: make([]byte, 32), DataKey: "k"})
 	return c
 }
 

@@ -33,8 +33,8 @@ func since(before, now proxy.Count) Flow {
 			f.Latency = append(f.Latency, uint64(k), n-before.Latency[k])
 		}
 	}
-	earlier := before.ByCause()
-	for cause, n := range now.ByCause() {
+	earlier := before.Failures
+	for cause, n := range now.Failures {
 		if n > earlier[cause] {
 			f.Failures = addFailures(f.Failures, proxy.Cause(cause).String(), n-earlier[cause])
 		}

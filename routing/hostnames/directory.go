@@ -151,8 +151,8 @@ func (d *Directory) probe(ctx context.Context, s *fsm.State, group string, route
 	before := d.results[group] // it is replaced, never changed
 	d.mu.Unlock()
 
-	// Lists travel through Raft. An older agent does not report a runtime that hides its sockets.
-	getsLists := d.stale() <= cutOffAfter && s.Level() >= fsm.LevelStateful
+	// Lists travel through Raft.
+	getsLists := d.stale() <= cutOffAfter
 
 	var probes sync.WaitGroup
 	results, turns, now := map[probed]*probeResult{}, make(chan struct{}, maxProbes), time.Now()

@@ -33,12 +33,10 @@ type scene struct {
 	stale     atomic.Int64
 }
 
-func newScene(t *testing.T) *scene { return newSceneAt(t, fsm.NewestLevel) }
-
-func newSceneAt(t *testing.T, level int) *scene {
+func newScene(t *testing.T) *scene {
 	s := &scene{Cluster: fsmtest.New(), t: t}
 	s.Clock = func() time.Time { return time.Now().Add(-time.Hour) } // so that a test can launch in the past
-	s.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
+	s.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	s.Node(fsm.Node{Name: "n1", Drivers: []string{"docker"}})
 	s.Clock = nil
 

@@ -22,7 +22,7 @@ func networkOf(s *fsm.State, group string, r fsm.Release) (network string, g *fs
 	switch {
 	case !exists || err != nil || t.Driver != fsm.DriverDocker || t.CopyOf != "":
 		return "", nil, nil
-	case g.Project == "" && (len(t.Links) == 0 || s.Level() < fsm.LevelSafeguards):
+	case g.Project == "" && len(t.Links) == 0:
 		return "", nil, nil
 	case g.Project == "" && len(t.SecurityGroups) > 0 && !s.KeepsImageUser(group):
 		return "", nil, nil // an old group may know the name from the operator's network

@@ -1,7 +1,6 @@
 package hostnames_test
 
 import (
-	"cmp"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -50,15 +49,13 @@ func TestAPortIsProbedWithoutAList(t *testing.T) {
 		allPorts bool
 		problem  string
 		stale    time.Duration
-		level    int
 	}{
 		"without allPorts":     {},
 		"a list that is short": {allPorts: true, problem: "the node cannot read /proc"},
 		"without a leader":     {allPorts: true, stale: time.Minute},
-		"beside older agents":  {allPorts: true, level: fsm.LevelApplications},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSceneAt(t, cmp.Or(c.level, fsm.NewestLevel))
+			s := newScene(t)
 			s.stale.Store(int64(c.stale))
 			s.runWithFurtherPort(fsm.Group{Name: "shop-db", Project: "shop", AllPorts: c.allPorts})
 			s.ReportListening("01A", &fsm.Listening{Problem: c.problem})

@@ -46,7 +46,7 @@ func TestSuspect(t *testing.T) {
 		"unknown to an empty state":  {"old", "n9", nil, true, nil},
 	} {
 		cluster := fsmtest.New()
-		cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelSafeguards})
+		cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		cluster.Node(fsm.Node{Name: "n1"})
 		cluster.Node(fsm.Node{Name: "n2", API: nodeAddress})
 		cluster.Group("web", &fsm.Service{})

@@ -185,7 +185,7 @@ func (s *ports) problems() map[int]string {
 // again. What cannot be told now is told with a later pass.
 func (s *ports) report() {
 	cfg := &s.p.cfg
-	if cfg.Proposer == nil || cfg.Cluster.State().Level() < fsm.LevelTruth || s.reporting.Swap(true) {
+	if cfg.Proposer == nil || s.reporting.Swap(true) {
 		return
 	}
 	s.p.wg.Go(func() {

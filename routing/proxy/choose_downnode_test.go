@@ -18,7 +18,7 @@ var patient = fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(time.Minu
 
 // loseOnlyNode marks n2 as down while no other node accepts instances, so that its instances outlast it.
 func (f *fleet) loseOnlyNode() {
-	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	for name := range f.State().Nodes.All() {
 		f.Must(fsm.DrainNode{Node: name, Drain: name != "n2"})
 	}
@@ -80,7 +80,7 @@ func TestRequestsDoNotWaitForADownNode(t *testing.T) {
 
 // retain marks n2 as down while its instance i2 responds to the leader, and n3 could replace it.
 func (f *fleet) retain() {
-	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelSafeguards})
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.Node(fsm.Node{Name: "n3", Drivers: []string{"process"}})
 	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Responding: &[]string{"i2"}, Term: 1})
 	f.sync()

@@ -202,7 +202,7 @@ func TestLowDiskIsNamed(t *testing.T) {
 	eventually(t, "it is counted", func() bool {
 		var causes []string
 		f.p.Counts(func(_, _ string, c proxy.Count) {
-			for cause, n := range c.ByCause() {
+			for cause, n := range c.Failures {
 				causes = append(causes, slices.Repeat([]string{proxy.Cause(cause).String()}, int(n))...)
 			}
 		})

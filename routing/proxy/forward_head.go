@@ -52,7 +52,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 	if by.attempts.IsSharded && by.shard.turn == nil { // a turn names its key itself
 		b = by.shard.tenure.appendFields(b, by.shard.key)
 		if by.t.isDurable() {
-			b = by.shard.appendDurableFields(b, by.t.stamp.level)
+			b = by.shard.appendDurableFields(b)
 		}
 	}
 	return append(b, via+"\r\n"...)

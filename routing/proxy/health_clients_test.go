@@ -175,7 +175,7 @@ func TestErrorOfAStickySessionGoesToItsClient(t *testing.T) {
 	f.as("", "GET", "/busy").want(t, 503, "*")
 	f.wantEvents("retry", 1)
 
-	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelApplications})
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	key := ticket(t, cookie).Session
 	id := hex.EncodeToString(key[:])
 	f.Must(fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: id, Data: []byte("cart")}))

@@ -21,7 +21,7 @@ import (
 func newAlarmFleet(t *testing.T, s fsm.Service, key string, a fsm.Alarms, owner http.HandlerFunc) *keysFleet {
 	f := newKeysFleet(t, s, owner)
 	s.RouteByShard = &fsm.ShardRoute{Key: key, Durable: true, Alarms: a}
-	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 10, Service: &s}})
+	f.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 10, Service: &s}})
 	if s.InstanceProtocol == fsm.InstanceH2C {
 		f.h2cHandler("i2", owner)
 		f.giveTo("i2")
@@ -184,16 +184,6 @@ func TestSomeFailedAlarmsSayNothingOfAVersion(t *testing.T) {
 				t.Errorf("the finding is %+v", got)
 			}
 		})
-	}
-}
-
-// A proxy of 0.6.0 counts them as clients, and its leader cannot record what they decide.
-func TestAlarmsAreNotJudgedBelowLevel15(t *testing.T) {
-	f := newKeysFleet(t, fsm.Service{}, describesRequest)
-	f.deploy(respondsByKind(500, 200))
-	f.ringKeys(durablekeys.Delivery{}, 500)
-	if r := f.p.Readings()["web"]; r.Alarms != nil || f.trialFinding().Failing != "" {
-		t.Errorf("the reading is %+v", r)
 	}
 }
 

@@ -41,11 +41,6 @@ func TestAClientThatEncodesURLsAgainReachesItsKey(t *testing.T) {
 		return fmt.Sprint(a.Key, " ", err)
 	}))
 
-	// At this level the owner's node may be of 0.6.0, which knows only percent-encoding.
-	f.ask(getOf("/lots/two%20words")).want(t, 200, "two%20words <nil>")
-
-	f.Must(fsm.RaiseLevel{To: fsm.LevelTurns})
-	eventually(t, "the plan has the level", func() bool { return f.p.AdjustedIndex() >= f.State().Index() })
 	for _, key := range []string{"42", "two words", "café", "a/b", "a%2Fb", "\xff", "a.", strings.Repeat("é", durablekeys.MaxKey/2)} {
 		f.ask(getOf("/lots/"+url.PathEscape(key))).want(t, 200, key+" <nil>")
 	}

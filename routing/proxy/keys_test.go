@@ -43,7 +43,7 @@ type keysFleet struct {
 
 func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc, opts ...option) *keysFleet {
 	c := newCluster(t)
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	if s.HasHTTPS() {
 		c.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), Vault: []byte{1}, DataKey: "k"})
 	}
@@ -170,8 +170,8 @@ func TestAFailedAlarmIsNoFailedRequest(t *testing.T) {
 	if _, err := f.p.DeliverAlarm(t.Context(), "web", "a", 4); err == nil {
 		t.Fatal("an alarm without a response has succeeded")
 	}
-	if c := counts(""); c.Errors != 0 || slices.Max(c.ByCause()[1:]) != 0 {
-		t.Errorf("the service has %d errors, with the causes %v", c.Errors, c.ByCause())
+	if c := counts(""); c.Errors != 0 || slices.Max(c.Failures[1:]) != 0 {
+		t.Errorf("the service has %d errors, with the causes %v", c.Errors, c.Failures)
 	}
 
 	f.ask(postTo("/lots/a", "1")).want(t, 500, "")

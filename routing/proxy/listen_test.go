@@ -75,7 +75,6 @@ func newListenFleet(t *testing.T, s fsm.Service, opts ...option) *listenFleet {
 	f := &listenFleet{turnFleet: &turnFleet{}, opened: make(chan *fakeListener, 10), log: make(accessLog, 1)}
 	opts = append(opts, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Listeners, c.Recorder = f, f, f.log }))
 	f.keysFleet = newKeysFleet(t, unhurried(s), describesRequest, opts...)
-	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.addTurns(echoesTurn, fsm.HandlesListeners)
 	f.giveTo("n")
 	return f

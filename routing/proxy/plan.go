@@ -289,8 +289,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	stamp.maintenance, _ = s.Maintenances.Get(g.Name)
 	stamp.passwords = passwordsStamp(s, g.Service)
 	stamp.shards = shardsStamp(s, g.Service)
-	stamp.level = s.Level()
-	stamp.isRecorded = p.cfg.Recorder != nil && g.Service.LogsRequests() && s.Level() >= fsm.LevelSafeguards
+	stamp.isRecorded = p.cfg.Recorder != nil && g.Service.LogsRequests()
 	if before != nil && before.stamp == stamp {
 		return before
 	}

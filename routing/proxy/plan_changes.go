@@ -16,14 +16,13 @@ import (
 type planBasis struct {
 	nodes, secrets, shards, ejected uint64
 
-	level    int
 	followed *followed
 }
 
 func (p *planner) basisOf(s *fsm.State, n *plan) planBasis {
 	return planBasis{
 		nodes: n.nodesSum, secrets: s.Secrets.Digest(), shards: oldproxy.ShardsDigest(s), ejected: p.ejected.Load(),
-		level: s.Level(), followed: p.followed,
+		followed: p.followed,
 	}
 }
 

@@ -113,7 +113,6 @@ type targetStamp struct {
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
 	ejected uint64 // counts the changes of ejections
 	shards  uint64 // see shardsStamp
-	level   int    // the cluster's feature level
 
 	comparison  fsm.Comparison
 	maintenance *fsm.Maintenance // nil for none; a change makes a new row

@@ -36,7 +36,7 @@ func TestCauses(t *testing.T) {
 			}
 			eventually(t, "it is counted", func() bool { return total().Errors == 1 })
 			got := map[string]uint64{}
-			for c, n := range total().ByCause() {
+			for c, n := range total().Failures {
 				if n > 0 {
 					got[proxy.Cause(c).String()] = n
 				}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/internal/measure"
@@ -21,10 +20,8 @@ type Count struct {
 	Errors uint64
 	// GRPCErrors are the gRPC calls that ended with a server error.
 	GRPCErrors uint64
-	// Failures counts the errors of a service, and what its rate limit refused, by [Cause]. Its length is fixed, so
-	// only [Count.ByCause] has all causes.
-	Failures      [firstCauses]uint64
-	laterFailures [problem.NumCauses - firstCauses]uint64
+	// Failures counts the errors of a service, and what its rate limit refused, by [Cause].
+	Failures [problem.NumCauses]uint64
 	// Latency counts the answers by the time until their head.
 	Latency [LatencyBuckets]uint64
 }
@@ -32,20 +29,12 @@ type Count struct {
 // Cause is why a request has failed. Its String method returns its name in the API.
 type Cause = problem.Cause
 
-// firstCauses is how many causes 0.2.0 knew.
-const firstCauses = 10
-
-// ByCause returns the numbers of failures, indexed by [Cause].
-func (c Count) ByCause() []uint64 { return slices.Concat(c.Failures[:], c.laterFailures[:]) }
-
 // Counts calls visit for each service, with an empty instance, and for each of its
 // instances. The requests of an instance are the attempts that it has accepted.
 func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 	for _, t := range p.plans.targets() {
 		c := t.stats.total()
-		failures := failuresByCause(t.service)
-		copy(c.Failures[:], failures[:firstCauses])
-		copy(c.laterFailures[:], failures[firstCauses:])
+		c.Failures = failuresByCause(t.service)
 		visit(t.group, "", c)
 		for _, u := range t.all {
 			c, unanswered := u.stats.total(), u.stats.unanswered.Load()

@@ -199,8 +199,7 @@ func durations(d *prometheus.Desc, c *counters, labels ...string) prometheus.Met
 
 // Sample pushes what policies can scale on, for each instance that this node routes to or
 // runs: the mean "responseTime" in ms since the last call, and "inflight". Requests that
-// wait for an instance count as in flight, in equal shares. While the leader may be too old
-// to know [Proxy.Demand], it also pushes the answers a second as "requests".
+// wait for an instance count as in flight, in equal shares.
 func (p *Proxy) Sample(node string, push func(group, instance, metric string, value float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
@@ -213,7 +212,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 	if span <= 0 {
 		return
 	}
-	pending, isUpgrading := p.pending(), p.cfg.Cluster.State().Level() < fsm.LevelAutoscaling
+	pending := p.pending()
 	earlier := p.predecessors().Instances
 	for _, t := range pl.targets {
 		t.arrivals.Mark(now)
@@ -233,9 +232,6 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 			u.lastSample = measure.Reading{Requests: total, Latency: sum}
 			u.usage.Add(before, u.lastSample, time.Duration(span*float64(time.Second)))
 			u.backlog.Judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
-			if isUpgrading {
-				push(t.group, u.id, "requests", float64(total-before.Requests)/span)
-			}
 			push(t.group, u.id, "inflight", inFlight)
 			if n := total - before.Requests; n > 0 {
 				mean := time.Duration((sum - before.Latency) / n)

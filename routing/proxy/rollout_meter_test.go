@@ -26,7 +26,7 @@ func (f *fleet) rollOut(do func(*rawConn)) *fleet {
 
 // rollOutTo is rollOut with an instance that listens already.
 func (f *fleet) rollOutTo(addr string) *fleet {
-	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	old, _ := f.State().Groups.Get("web")
 	g := *old
 	g.Version++

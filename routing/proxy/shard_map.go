@@ -151,13 +151,13 @@ func (t tenure) appendFields(b []byte, key string) []byte {
 }
 
 // appendDurableFields tells the owner of a durable key where its storage is, and whether the request is an alarm or an operator's.
-func (s *shardState) appendDurableFields(b []byte, level int) []byte {
+func (s *shardState) appendDurableFields(b []byte) []byte {
 	address := durablekeys.Address{Key: s.key, Epoch: s.tenure.epoch}
 	if s.isBackground() {
 		address.Alarm = s.delivery.Alarm
 	}
 
-	b = address.AppendPath(append(b, durablekeys.StateHeader+": "...), level)
+	b = address.AppendPath(append(b, durablekeys.StateHeader+": "...))
 	b = append(b, "\r\n"...)
 	if s.isBackground() {
 		b = header.AppendNumber(b, durablekeys.AlarmHeader, address.Alarm)

@@ -59,7 +59,6 @@ func (r recordedShards) RecordAccess(a proxy.AccessRecord) {
 func TestTheAccessLogHasTheShard(t *testing.T) {
 	recorded := make(recordedShards, 1)
 	f := newShardFleet(t, byRoom(), twoRanges(), withConfig(func(c *proxy.Config) { c.Recorder = recorded }))
-	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.named("i0")
 	f.planShard(0, "i0")
 	f.planShard(1, "i0")

@@ -39,7 +39,7 @@ func upgradeOf(target string) string { return strings.Replace(upgrade, "/ws", ta
 func newShardFleet(t *testing.T, s fsm.Service, k fsm.Keyspace, opts ...option) *fleet {
 	t.Helper()
 	c := newCluster(t)
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelApplications})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.Group("web", &s)
 	k.Name, k.Owners = "rooms", "web"
 	c.Must(fsm.PutKeyspace{Keyspace: k})

@@ -26,13 +26,13 @@ type refusal struct {
 
 // joinTrial notes the instances of both versions, whatever their health, and a hand-back. c.mu is held.
 func (c *comparedVersions) joinTrial(s *fsm.State, t, before *target, now time.Duration) {
-	if t.shards == nil || s.Level() < fsm.LevelStateful {
+	if t.shards == nil {
 		return
 	}
 
 	r := s.LastRollout(t.group)
 	c.isOnTrial, c.startedAt = s.ActiveRollout(t.group) != nil, r.StartedAt
-	c.openMeters(lastTry(t, before), t.isDurable() && s.Level() >= fsm.LevelTurns, now) // older proxies count alarms as clients
+	c.openMeters(lastTry(t, before), t.isDurable(), now)
 
 	c.owners = map[*instance]bool{}
 	isNew := map[string]bool{}

@@ -19,7 +19,6 @@ func newTrial(t *testing.T, wait time.Duration, do func(*rawConn)) *fleet {
 	s := byRoom()
 	s.RouteByShard.Wait = fsm.Duration(wait)
 	f := newShardFleet(t, s, fsm.Keyspace{Shards: 1}, withoutProbes())
-	f.Must(fsm.RaiseLevel{To: fsm.LevelStateful})
 	f.named("o")
 	f.planShard(0, "o")
 

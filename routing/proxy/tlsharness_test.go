@@ -67,7 +67,7 @@ type site struct {
 func newSite(t testing.TB, s fsm.Service, opts ...option) *site {
 	t.Helper()
 	c := newCluster(t)
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations},
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel},
 		fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), Vault: []byte{1}, DataKey: "k"})
 	c.Must(fsm.PutSecret{Secret: "tls", Key: "k", Sealed: []byte{1}})
 	c.Group("web", &s)

@@ -63,7 +63,7 @@ func TestOnlyTheProgramsErrorsAreBlamedOnInstances(t *testing.T) {
 		got := map[string]uint64{}
 		eventually(t, "the error is counted", func() bool {
 			f.p.Counts(func(_, instance string, count proxy.Count) {
-				for c, n := range count.ByCause() {
+				for c, n := range count.Failures {
 					if instance == "" && n > 0 && count.Errors > 0 {
 						got[proxy.Cause(c).String()] = n
 					}

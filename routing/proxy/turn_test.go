@@ -72,7 +72,6 @@ func (f *turnFleet) takeWith(taker func(head, body []byte) ([]byte, error)) { f.
 func newPlainFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *turnFleet {
 	f := &turnFleet{}
 	f.keysFleet = newKeysFleet(t, unhurried(s), owner, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns = f }))
-	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	return f
 }
 

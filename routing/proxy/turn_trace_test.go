@@ -19,7 +19,6 @@ const (
 func newLoggedFleet(t *testing.T, program http.HandlerFunc) (*turnFleet, idLog) {
 	f, log := &turnFleet{}, make(idLog, 1)
 	f.keysFleet = newKeysFleet(t, unhurried(fsm.Service{}), replies(200, "plain"), withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Recorder = f, log }))
-	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.addTurns(program)
 	return f, log
 }

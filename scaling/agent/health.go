@@ -308,7 +308,7 @@ func jitter(d time.Duration) time.Duration {
 // reportHealth carries the state running as well: a change of health that
 // comes late must not touch an instance that drains already.
 func (w *worker) reportHealth(c *checker, e edge) {
-	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e), HealthReason: w.timeoutReason(e.err)}
+	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e), HealthReason: timeoutReason(e.err)}
 	if e.held > 0 {
 		r.HealthReason = fsm.HealthFlapping
 	}
@@ -321,9 +321,8 @@ func (w *worker) reportHealth(c *checker, e edge) {
 }
 
 // timeoutReason is the health reason for the error of a check, or "".
-func (w *worker) timeoutReason(err error) string {
-	_, timedOut := errors.AsType[timeoutError](err)
-	if !timedOut || w.agent.cfg.Cluster.State().Level() < fsm.LevelSafeguards {
+func timeoutReason(err error) string {
+	if _, timedOut := errors.AsType[timeoutError](err); !timedOut {
 		return ""
 	}
 	return fsm.HealthTimeout

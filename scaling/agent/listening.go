@@ -157,7 +157,6 @@ func (p *portWatcher) read(ctx context.Context, stored fsm.Listening) fsm.Listen
 
 // listsPorts reports whether a group wants its ports listed. It is asked at each reading, so a change restarts nothing.
 func (a *Agent) listsPorts(group string) bool {
-	s := a.cfg.Cluster.State()
-	g, exists := s.Groups.Get(group)
-	return exists && g.AllPorts && s.Level() >= fsm.LevelApplications
+	g, exists := a.cfg.Cluster.State().Groups.Get(group)
+	return exists && g.AllPorts
 }

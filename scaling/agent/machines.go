@@ -59,7 +59,7 @@ func (m *machines) List(context.Context) ([]driver.Status, error) { return nil, 
 // Start implements [driver.Driver].
 func (m *machines) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
 	if m.row(s.ID) == nil {
-		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", m.Name(), "cannot be used until every node is upgraded")
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", m.Name(), "cannot start instance %s, which this node's state does not have as a machine", s.ID)
 	}
 	return m.Driver.Start(ctx, s)
 }

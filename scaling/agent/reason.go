@@ -54,8 +54,6 @@ func (w *worker) updateReason(u *reasonUpdates) {
 		reason = w.withListeners("not healthy since it started: "+err.Error(), u.checker.spec)
 	case u.health == fsm.Healthy, w.flaps:
 		return
-	case w.agent.cfg.Cluster.State().Level() < fsm.LevelOperations: // an older leader would take the write for a new failure
-		return
 	default:
 		reason = healthReason(u.checker.spec, edge{err: err})
 	}
@@ -67,7 +65,7 @@ func (w *worker) updateReason(u *reasonUpdates) {
 
 	r := fsm.InstanceReport{State: fsm.Running, Reason: reason}
 	if u.health == fsm.Unhealthy {
-		r.Health, r.HealthReason = fsm.Unhealthy, w.timeoutReason(err)
+		r.Health, r.HealthReason = fsm.Unhealthy, timeoutReason(err)
 	}
 	w.report(r)
 	u.reason = reason

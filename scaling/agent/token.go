@@ -20,7 +20,7 @@ func (w *worker) makeToken() (hash []byte) {
 	env := w.template().Environment
 	_, given := env[tokenVariable]
 	_, inFile := env[tokenFileVariable]
-	if given || inFile || w.once != nil || w.template().CopyOf != "" || w.agent.cfg.Cluster.State().Level() < fsm.LevelTruth {
+	if given || inFile || w.once != nil || w.template().CopyOf != "" {
 		return nil
 	}
 	var random [16]byte

@@ -403,12 +403,9 @@ func (w *worker) report(r fsm.InstanceReport) {
 // reportRunning says where the instance runs, unless the state knows.
 func (w *worker) reportRunning(st driver.Status, check fsm.HealthCheck) {
 	row := w.rowOrEmpty()
-	r := fsm.InstanceReport{State: fsm.Running, Address: st.Address, PublicAddress: st.PublicAddress, PID: st.PID, Incarnation: firstLaunch}
+	r := fsm.InstanceReport{State: fsm.Running, Address: st.Address, PublicAddress: st.PublicAddress, PID: st.PID, Ports: st.Ports, Incarnation: firstLaunch}
 	if check.Type == fsm.CheckNone {
 		r.Health = fsm.Healthy
-	}
-	if w.agent.cfg.Cluster.State().Level() >= fsm.LevelSafeguards {
-		r.Ports = st.Ports
 	}
 	same := row.State == fsm.Running && row.Address == st.Address && row.PID == st.PID && (row.Ports == nil) == (r.Ports == nil)
 	if !same || (r.Health != "" && row.Health != r.Health) {

@@ -32,7 +32,7 @@ func inWorld(t *testing.T, now string, c fsm.Cron, test func(*world)) {
 		w.Clock = func() time.Time { return time.Now().Add(time.Duration(w.shift.Load())) }
 		w.setClocks(now)
 
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		w.Node(fsm.Node{Name: "n1"})
 		w.Group("web", nil)
 		c.Group, c.Name, c.Command = "web", "task", []string{"/task"}

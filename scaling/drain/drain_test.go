@@ -11,9 +11,9 @@ import (
 )
 
 // cluster returns nodes n1, n2 and so on, with a store each.
-func cluster(level, nodes int) *fsmtest.Cluster {
+func cluster(nodes int) *fsmtest.Cluster {
 	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	for k := range nodes {
 		name := fmt.Sprint("n", k+1)
 		c.Must(
@@ -35,16 +35,15 @@ func preview(t *testing.T, c *fsmtest.Cluster, dead string) string {
 
 func TestPreviewOfShards(t *testing.T) {
 	for name, k := range map[string]struct {
-		level, nodes int
-		want         string
+		nodes int
+		want  string
 	}{
-		"a fourth node takes them": {fsm.NewestLevel, 4, "[{keyspace orders 12 map[n2:4 n3:4 n4:4] 0 0 }]"},
-		"three nodes keep them":    {fsm.NewestLevel, 3, "[{keyspace orders 16 map[] 16 0 no other node can take these replicas; the node keeps them, and others lead the shards}]"},
-		"an older cluster":         {fsm.LevelCanaries, 3, "[{keyspace orders 16 map[] 0 16 no other node can hold a replica, so these shards lose one replica}]"},
-		"two nodes":                {fsm.NewestLevel, 2, "[{keyspace orders 16 map[] 16 0 writes need 2 replicas in sync, and there are too few other nodes}]"},
-		"one node":                 {fsm.NewestLevel, 1, "[{keyspace orders 16 map[] 16 0 no other node can store data}]"},
+		"a fourth node takes them": {4, "[{keyspace orders 12 map[n2:4 n3:4 n4:4] 0 0 }]"},
+		"three nodes keep them":    {3, "[{keyspace orders 16 map[] 16 0 no other node can take these replicas; the node keeps them, and others lead the shards}]"},
+		"two nodes":                {2, "[{keyspace orders 16 map[] 16 0 writes need 2 replicas in sync, and there are too few other nodes}]"},
+		"one node":                 {1, "[{keyspace orders 16 map[] 16 0 no other node can store data}]"},
 	} {
-		c := cluster(k.level, k.nodes)
+		c := cluster(k.nodes)
 		c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16, Replicas: min(3, k.nodes), MinInSync: min(2, k.nodes)}})
 		orders, _ := c.State().Keyspaces.Get("orders")
 		plans, _ := sharding.PlanReplicas(c.State(), orders, c.Now())
@@ -57,7 +56,7 @@ func TestPreviewOfShards(t *testing.T) {
 }
 
 func TestPreviewOfAGroupAtItsMaximum(t *testing.T) {
-	c := cluster(fsm.NewestLevel, 3)
+	c := cluster(3)
 	c.Template()
 	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MinSize: 1, MaxSize: 1, Desired: 1}})
 	c.Run("web", "i1", "n1", "127.0.0.1:1", fsm.Healthy)

@@ -146,14 +146,6 @@ func CheckSchedule(s *fsm.Schedule, now time.Time) (problems []fsm.FieldError) {
 	return problems
 }
 
-// LevelOfSchedule returns the feature level from which every node can evaluate a schedule.
-func LevelOfSchedule(s *fsm.Schedule) int {
-	if calendar.UsesSundayAsSeven(s.Cron) {
-		return fsm.LevelOperations
-	}
-	return fsm.LevelAutoscaling
-}
-
 // cachedCalendar is a parsed schedule with its last answer: next is the first start after any time in [asked, next).
 type cachedCalendar struct {
 	times       *calendar.Calendar

@@ -186,14 +186,8 @@ func (c *Copy) mark(now int64) Change {
 }
 
 // Forget drops the deletions and expired values that nobody needs any more. For the others, it says up to where this copy has made
-// all its writes.
-func (c *Copy) Forget(now int64) { c.sweep(now, false) }
-
-// ForgetDurably is [Copy.Forget] with a note in the journal, so that a replay does not pile up what was forgotten. Releases
-// before [fsm.LevelOperations] cannot read that note.
-func (c *Copy) ForgetDurably(now int64) { c.sweep(now, true) }
-
-func (c *Copy) sweep(now int64, durably bool) {
+// all its writes. It leaves a note in the journal, so that a replay does not pile up what was forgotten.
+func (c *Copy) Forget(now int64) {
 	c.SetTime(now)
 	c.trimDelivered()
 
@@ -204,7 +198,7 @@ func (c *Copy) sweep(now int64, durably bool) {
 
 	horizon := c.horizon()
 	forgotten, waits := c.forgetDead(horizon, now)
-	if forgotten > 0 && durably {
+	if forgotten > 0 {
 		c.change(Change{kind: expire, have: c.have, horizon: horizon, now: now})
 	}
 	if waits > c.have.of(c.me) && !c.check.unchecked {

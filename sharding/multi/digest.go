@@ -12,7 +12,7 @@ const cutoffStep = 60_000
 
 // digest stands for the values that outlast a cutoff in the near future. Copies forget the other entries at different times.
 type digest struct {
-	sum  uint32 // 0 for no digest, as from release 0.5.0
+	sum  uint32 // 0 for no digest
 	step uint16 // the low bits of the cutoff, in steps
 }
 

@@ -42,7 +42,7 @@ const (
 	flagMore
 )
 
-// The digest is in the upper bits of the flags, which release 0.5.0 ignores.
+// The digest is in the upper bits of the flags.
 const (
 	stepShift = 16
 	sumShift  = 32

@@ -95,7 +95,7 @@ func TestShortenedLog(t *testing.T) {
 	for now := range int64(4) {
 		w.rest()
 		for _, n := range w.nodes {
-			n.copy.ForgetDurably(3000 + now)
+			n.copy.Forget(3000 + now)
 		}
 	}
 	if b.copy.Newest("deleted") != nil {

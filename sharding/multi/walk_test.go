@@ -247,7 +247,7 @@ func (w *world) forget(i int) {
 			had++
 		}
 	}
-	n.copy.ForgetDurably(w.now(n))
+	n.copy.Forget(w.now(n))
 	for _, key := range keys {
 		if n.copy.Newest(key) != nil {
 			had--

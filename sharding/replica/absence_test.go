@@ -125,7 +125,6 @@ func (w *world) absence(r *rand.Rand) (steps []step) {
 		nil,
 		writes(),
 		{{dropStale, absent, shard, 0, 0}},
-		{{op: downgrade, n: leader}},
 		{{clean, leader, shard, 0, 0}, {clean, absent, shard, 0, 0}, {op: trim, n: absent}},
 		{{crash, absent, r.IntN(3), 0, 0}, {op: start, n: absent}},
 		{{suspect, leader, absent, r.IntN(2), 0}},

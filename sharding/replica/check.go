@@ -45,7 +45,7 @@ type Leap struct {
 }
 
 // checkedEpoch is the Epoch of a leap that a witness or a recovery has confirmed. No standing is ahead of it, so a longer
-// tail does not count against that leader. Releases up to 0.5.0 pass such a leap on, and never act on it.
+// tail does not count against that leader.
 const checkedEpoch = math.MaxUint64
 
 // passesOver reports whether a table may have acknowledged writes that the leader of the leap lacked.
@@ -198,8 +198,7 @@ func (r *Replica) supplies(store uint64) bool {
 	return !r.check.unchecked || !slices.Contains(r.row.InSync, store)
 }
 
-// introduce adds to a hello what the follower needs to judge its own table. Earlier releases ignore these fields, and
-// leave them zero.
+// introduce adds to a hello what the follower needs to judge its own table.
 func (l *leadership) introduce(hello *Message) {
 	leap := l.r.check.leap
 	hello.since, hello.forgot, hello.at = Number(leap.In), Number(leap.Epoch), leap.High

@@ -15,8 +15,7 @@ func scramble(n Number) uint64 {
 	return x ^ x>>31
 }
 
-// seal adds the table's digest to a message that ends with its newest entry, or that ends a copy. Earlier releases
-// ignore the field.
+// seal adds the table's digest to a message that ends with its newest entry, or that ends a copy.
 func (t *table) seal(m *Message) {
 	switch {
 	case m.upTo >= t.high():

@@ -57,7 +57,7 @@ func (e *Entry) Live(now int64) bool { return e != nil && !e.Deleted && (e.At ==
 const (
 	// joinedBit says that the next entry belongs to this one.
 	joinedBit = 1 << 63
-	// revisionBit says that a revision follows the flags. It needs feature level 11.
+	// revisionBit says that a revision follows the flags.
 	revisionBit = 1 << 62
 )
 

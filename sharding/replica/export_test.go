@@ -16,9 +16,6 @@ func (m *Message) HasKey(key string) bool {
 	return slices.ContainsFunc(m.entries, func(e *Entry) bool { return e.Key == key })
 }
 
-// StripDigest makes a message one that a leader of 0.4.0 sends.
-func (m *Message) StripDigest() { m.setDigest(0) }
-
 // SpoilDigest gives a message a digest that no table has.
 func (m *Message) SpoilDigest() { m.setDigest(2) }
 

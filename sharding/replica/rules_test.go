@@ -51,8 +51,6 @@ var rules = []fsmtest.Rule{
 	{Name: "the parts of an unchecked shard are unchecked", File: "split.go", With: "unchecked: r.check.unchecked, ", Without: ""},
 	{Name: "a leader expects committed entries only of stores in sync", File: "check.go", With: "if slices.Contains(l.r.row.InSync, hello.to) {", Without: "if true {"},
 	{Name: "a copy on a retained table needs the leader's digest", File: "stale.go", With: "return last.forgot == r.next.digest()", Without: "return true"},
-	{Name: "a copy on a stale table does not count without a digest", File: "stale.go", With: "return !r.check.isStale", Without: "return true"},
-	{Name: "a copy on any other table counts without a digest", File: "stale.go", With: "return !r.check.isStale", Without: "return false"},
 	{Name: "the last message of a copy has a digest", File: "digest.go", With: "case m.last:", Without: "case false:"},
 	{Name: "that digest leaves out later entries", File: "digest.go", With: "t.clone(m.upTo).digest()", Without: "t.digest()"},
 	{Name: "a copy without a digest is rejected only once", File: "stale.go", With: "r.DropStale()", Without: ""},

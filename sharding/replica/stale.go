@@ -48,8 +48,7 @@ func (r *Replica) dropStaleBase() {
 }
 
 // mayCount reports whether a finished copy may replace the table, given the copy's last message. A copy that was built on a
-// retained table must have the leader's digest. Leaders of 0.4.0 and earlier send no digest; their copy counts
-// unless the table is stale.
+// retained table must have the leader's digest.
 func (r *Replica) mayCount(last *Message) bool {
 	switch {
 	case last.since == 0 || r.check.isSuperseded: // it was built on nothing, in one round or in several
@@ -58,8 +57,6 @@ func (r *Replica) mayCount(last *Message) bool {
 		return true
 	case slices.Contains(r.row.InSync, r.store): // either side may be right, so [Replica.Differs] only reports a difference
 		return true
-	case last.forgot == 0:
-		return !r.check.isStale
 	}
 	return last.forgot == r.next.digest()
 }

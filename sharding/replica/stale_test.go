@@ -201,29 +201,6 @@ func TestStaleTableOfABusyShardGetsOnlyTheChanges(t *testing.T) {
 	}
 }
 
-func TestStaleTableIsReplacedByALeaderWithoutDigests(t *testing.T) {
-	c := newComeback(t)
-	c.alter = (*replica.Message).StripDigest
-	c.change()
-	c.returnStale()
-	if !c.catchUp() || len(c.setAside) > 0 {
-		t.Errorf("want a full copy, and no keys set aside: %v", c.setAside)
-	}
-}
-
-// In a rolling upgrade, a node restarts so quickly that it stays in the plans.
-func TestStaleRuleSparesAShortRestartUnderALeaderWithoutDigests(t *testing.T) {
-	c := newComeback(t)
-	c.alter = (*replica.Message).StripDigest
-	c.change()
-	c.returned = c.replayed(c.disk.notes)
-	c.returned.Distrust(c.row, 2)
-	c.plan(1, 2)
-	if c.catchUp() {
-		t.Error("a short restart has caused a full copy")
-	}
-}
-
 // The shard is so busy that the full copy takes a second round, which builds on the first.
 func TestStaleRuleRejectsOnlyOneCopy(t *testing.T) {
 	c := newComeback(t)

@@ -47,11 +47,10 @@ const (
 	compare             // n, shard, b: its replica from the disk hears from node b; c: 1 it gives up waiting, 2 it stays as stale
 	away                // n: it learns that it was down, a: 1, or forgets that
 	dropStale           // n, shard
-	downgrade           // n: it sends no digests from now on
 	ops
 )
 
-var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold lie compare away dropstale downgrade")
+var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold lie compare away dropstale")
 
 // step is an action with its numbers. The same steps always do the same.
 type step struct {
@@ -177,8 +176,6 @@ func (w *world) fault(s step) {
 		}
 	case away:
 		n.wasDown = s.a == 1
-	case downgrade:
-		n.isOld = true
 	case slow:
 		n.slow = !n.slow
 		w.settle(s.n)
@@ -296,9 +293,6 @@ func (w *world) send(n, shard, to int) bool {
 		return false
 	}
 	m := r.Message(store, nil)
-	if w.nodes[n].isOld {
-		m.StripDigest()
-	}
 	w.post(parcel{from: n, to: to, raw: replica.AppendMessage(nil, m)})
 	return true
 }

@@ -65,7 +65,6 @@ type node struct {
 	name     string
 	up, slow bool
 	wasDown  bool // it retains the tables that rows leave out
-	isOld    bool // it sends no digests
 	view     int  // its own state: a place in world.states
 	store    uint64
 	disk     disk

@@ -59,7 +59,7 @@ type request struct {
 	Restore bool   `json:"restore,omitempty"`
 	Group   string `json:"group"`
 	// Index is that of the state which has the volumes on the node.
-	Index   uint64            `json:"index"`
+	Index   uint64             `json:"index"`
 	Volumes []volumes.Identity `json:"volumes"`
 	// Versions may have written the files of a save. A restore starts the first of them.
 	Versions []fsm.Release `json:"versions,omitempty"`
@@ -67,7 +67,7 @@ type request struct {
 
 type result struct {
 	Paused time.Duration `json:"paused,omitempty"`
-	// Empty names the saved volumes that have no data. Nodes of 0.4.0 omit it.
+	// Empty names the saved volumes that have no data.
 	Empty []string `json:"empty,omitempty"`
 	// Dropped counts the owners and attributes that a restore could not set, and FirstDropped describes one.
 	Dropped      int    `json:"dropped,omitempty"`

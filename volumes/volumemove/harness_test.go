@@ -115,7 +115,9 @@ func (w *world) set() *fsm.VolumeSet {
 	return vs
 }
 
-func (w *world) store(node string) *volumes.Store { return volumes.NewStore(filepath.Join(w.dir, node)) }
+func (w *world) store(node string) *volumes.Store {
+	return volumes.NewStore(filepath.Join(w.dir, node))
+}
 
 func (w *world) node(name string) *process {
 	w.mu.Lock()

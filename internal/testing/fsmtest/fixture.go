@@ -37,8 +37,8 @@ func (c *Cluster) Run(group, id, node, addr string, h fsm.Health) {
 
 // BeginRollout gives a group a new version, with a canary step and a blue/green switch to pass.
 func (c *Cluster) BeginRollout(group string) {
-	if c.State().Level() < fsm.LevelCanaries {
-		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries})
+	if c.State().Level() < fsm.OldestLevel {
+		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	}
 	old, _ := c.State().Groups.Get(group)
 	g := *old

@@ -49,7 +49,7 @@ func (o *durableOp) String() string {
 		what = fmt.Sprintf("write %d at revision %d, alarm %v", o.written(), o.from, o.alarm)
 	}
 	return fmt.Sprintf("%s %s %s of %s on %s: %s: %s %s, revision %d, alarm %s",
-		clockOf(o.call), clockOf(o.ret), o.caller.AppendPath(nil, fsm.LevelStateful), o.caller.Instance, o.node, what, o.outcome, o.kind, o.revision, clockOf(o.alarmAt))
+		clockOf(o.call), clockOf(o.ret), o.caller.AppendPath(nil), o.caller.Instance, o.node, what, o.outcome, o.kind, o.revision, clockOf(o.alarmAt))
 }
 
 // clockOf returns a time of the bubble, which begins at midnight.

@@ -54,7 +54,7 @@ func newClusterAhead(t *testing.T, id string, ca *pebble, ahead time.Duration) *
 	c.timing = acme.Timing{Plan: 5 * time.Millisecond, Poll: 4 * time.Millisecond, Request: patience, Turn: patience}
 	c.Clock = func() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 
-	c.Must(fsm.InitCluster{ID: id}, fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32), Vault: []byte{1}, DataKey: id})
+	c.Must(fsm.InitCluster{ID: id}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: make([]byte, 32), Vault: []byte{1}, DataKey: id})
 	c.Node(fsm.Node{Name: "n1", HTTP: "127.0.0.1:80", HTTPS: "127.0.0.1:443"})
 	return c
 }

@@ -66,7 +66,6 @@ func TestErrorOnAPendingAuthorizationEndsTheOrder(t *testing.T) {
 
 func TestStuckValidationIsPolledPolitelyAndReplaced(t *testing.T) {
 	c := configured(t)
-	c.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.timing.Task = 250 * c.timing.Poll
 	c.ca.inject(keepsPending(func(challenge map[string]any) { challenge["status"] = "processing" }))
 	c.serve("web", shop)
@@ -94,7 +93,7 @@ func TestStuckValidationIsPolledPolitelyAndReplaced(t *testing.T) {
 func (c *cluster) expose() {
 	account := *c.account()
 	account.Exposed = true
-	c.Must(fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.RecordACMEAccount{Term: c.term, Account: account}, fsm.RenewCertificate{Host: shop})
+	c.Must(fsm.RecordACMEAccount{Term: c.term, Account: account}, fsm.RenewCertificate{Host: shop})
 }
 
 func TestExposedAccountKeyIsReplaced(t *testing.T) {

@@ -10,9 +10,6 @@ import (
 // As in crontab(5), Sunday is 7 as well as 0. The cron library knows only 0 to 6, so the terms that
 // need the 7 are rewritten before it parses them.
 
-// UsesSundayAsSeven reports whether an expression has Sunday as 7 or at the end of a range.
-func UsesSundayAsSeven(expression string) bool { return withSundayAsZero(expression) != expression }
-
 // withSundayAsZero rewrites a cron expression's days of the week. It returns any other text unchanged.
 func withSundayAsZero(expression string) string {
 	fields := strings.Fields(expression)

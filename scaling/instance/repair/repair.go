@@ -31,8 +31,6 @@ func Obstacle(s *fsm.State, g *fsm.Group, i *fsm.Instance, isHung bool, now time
 		return "maxSurge 0 allows no replacement to start first"
 	case i.Protection.InForce(now):
 		return "it is protected"
-	case s.Level() < fsm.LevelApplications:
-		return "the cluster's feature level is below 13"
 	case s.ActiveRollout(g.Name) != nil || awaitsWatch(s.LastRollout(g.Name), isHung):
 		return "a rollout or its watch is judging its version"
 	}

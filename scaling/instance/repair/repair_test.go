@@ -12,9 +12,9 @@ import (
 )
 
 // deployed returns a cluster whose group web has finished its first rollout.
-func deployed(level int, g fsm.Group) *fsmtest.Cluster {
+func deployed(g fsm.Group) *fsmtest.Cluster {
 	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.Node(fsm.Node{Name: "n1"})
 	c.Template()
 
@@ -33,7 +33,7 @@ func succeed(c *fsmtest.Cluster) {
 }
 
 func TestPausesDoubleAndAreForgotten(t *testing.T) {
-	c := deployed(fsm.NewestLevel, fsm.Group{MaxSize: 20})
+	c := deployed(fsm.Group{MaxSize: 20})
 	now := time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 	c.Clock = func() time.Time { return now }
 
@@ -54,7 +54,7 @@ func TestPausesDoubleAndAreForgotten(t *testing.T) {
 }
 
 func TestObstacles(t *testing.T) {
-	watched := deployed(fsm.NewestLevel, fsm.Group{MaxSize: 3, MinSize: 1, Desired: 1})
+	watched := deployed(fsm.Group{MaxSize: 3, MinSize: 1, Desired: 1})
 	watched.Must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Args: []string{"2"}}})
 	watched.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 3, MinSize: 1, Desired: 1}})
 	succeed(watched)
@@ -65,10 +65,9 @@ func TestObstacles(t *testing.T) {
 		isHung   bool
 		want     string
 	}{
-		{cluster: deployed(fsm.NewestLevel, fsm.Group{MaxSize: 3})},
-		{cluster: deployed(fsm.NewestLevel, fsm.Group{MaxSize: 3}), instance: fsm.Instance{Protection: &fsm.Protection{}}, want: "protected"},
-		{cluster: deployed(fsm.NewestLevel, fsm.Group{EveryNode: true}), want: "every node"},
-		{cluster: deployed(fsm.LevelSafeguards, fsm.Group{MaxSize: 3}), want: "feature level"},
+		{cluster: deployed(fsm.Group{MaxSize: 3})},
+		{cluster: deployed(fsm.Group{MaxSize: 3}), instance: fsm.Instance{Protection: &fsm.Protection{}}, want: "protected"},
+		{cluster: deployed(fsm.Group{EveryNode: true}), want: "every node"},
 		{cluster: watched, want: "watch"},
 		{cluster: watched, isHung: true},
 	} {

@@ -63,8 +63,6 @@ type Rules struct {
 	RetriedAt time.Time
 	// CountsUnhealthy makes the stop of an unhealthy instance a failure. That suits an update, where the old version serves on.
 	CountsUnhealthy bool
-	// HasTrials is false while some node cannot tell a trial launch from another.
-	HasTrials bool
 }
 
 // Of computes the back-off of one release from all of its instances. It replays their failures, oldest first. Each failure
@@ -110,8 +108,6 @@ func Of(launched instance.List, r Rules, now time.Time) Backoff {
 	}
 	if b.Held > 0 {
 		b.Until = compare.Sooner(b.Until, h.nextStable) // a stable instance ends the back-off
-	}
-	if b.Held > 0 && r.HasTrials {
 		b.Trial = compare.Later(firstHeld, h.lastLaunch).Add(trialEvery(b.Failures))
 	}
 	return b

@@ -85,7 +85,7 @@ func ceiling(g *group.Group, s group.Side) int {
 	hasOutdated := g.Usable[group.Old].Any(g.IsOutdated) || g.Leaving.Any(g.IsOutdated)
 	mixesReleases := s != group.Own || hasOutdated || !g.Traffic.IsZero()
 	switch {
-	case mixesReleases && g.State.Level() >= fsm.LevelDeployments:
+	case mixesReleases:
 		return g.State.Ceiling(g.Spec, g.Surge())
 	case surgesForRepair(g):
 		return g.Spec.MaxSize + g.Surge()
@@ -95,15 +95,12 @@ func ceiling(g *group.Group, s group.Side) int {
 
 // surgesForRepair reports whether replacements start above the maximum size, before any unhealthy instance stops.
 func surgesForRepair(g *group.Group) bool {
-	return g.IsMassFailure && g.Surge() > 0 && g.State.Level() >= fsm.LevelSafeguards
+	return g.IsMassFailure && g.Surge() > 0
 }
 
 // drainSurge returns how far the group may exceed its maximum size to move instances: by one for each instance that
 // serves on a node which it must leave, up to maxSurge.
 func drainSurge(g *group.Group) int {
-	if g.State.Level() < fsm.LevelOperations {
-		return 0
-	}
 	mustMove := func(i *fsm.Instance) bool { return i.Serves() && (g.IsOnDrainingNode(i) || g.IsMisplaced(i)) }
 	return min(g.Surge(), g.Leaving.Count(mustMove))
 }

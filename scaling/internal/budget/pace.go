@@ -84,7 +84,7 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 // An instance that crashes later does not count: under an overload it may need more peers, and not fewer.
 func startsFail(g *group.Group, s group.Side) bool {
 	source := g.Sources[s]
-	if source.Backoff.Failures == 0 || g.State.Level() < fsm.LevelAutoscaling { // older levels lack HealthyAt
+	if source.Backoff.Failures == 0 {
 		return false
 	}
 

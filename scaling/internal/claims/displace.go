@@ -17,7 +17,7 @@ const crashLoop = 2
 // displace stops instances of other groups until the claimant's minimum has reservations, or no more stops would help. It
 // displaces nothing for a release that keeps failing or cannot launch, because the stops would be in vain.
 func (c *claimant) displace(vs *victims) {
-	if c.belowMinimum() <= 0 || c.IsSettled || c.State.Level() < fsm.LevelOperations {
+	if c.belowMinimum() <= 0 || c.IsSettled {
 		return
 	}
 

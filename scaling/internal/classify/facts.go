@@ -138,10 +138,7 @@ func previousRelease(f *group.Facts) (previous fsm.Release) {
 func sourceOf(f *group.Facts, r fsm.Release) group.Source {
 	t := f.Ledger.Template(r)
 	launched := f.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == r })
-	rules := backoff.Rules{
-		Min: f.Limits.BackoffMin, Max: f.Limits.BackoffMax, RetriedAt: f.Spec.RetriedAt,
-		CountsUnhealthy: f.IsUpdating, HasTrials: f.State.Level() >= fsm.LevelTruth,
-	}
+	rules := backoff.Rules{Min: f.Limits.BackoffMin, Max: f.Limits.BackoffMax, RetriedAt: f.Spec.RetriedAt, CountsUnhealthy: f.IsUpdating}
 	if t != nil {
 		rules.Grace = f.Spec.Check(t).Grace.Std()
 	}

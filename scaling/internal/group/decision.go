@@ -140,12 +140,7 @@ func (d *Decision) Launch(s Side, p capacity.Placement, c fsm.LaunchInstances) {
 	if s == Baseline {
 		c.BaselineOf = g.Rollout.ID
 	}
-	release := g.Sources[s].Release
-	if g.State.Level() >= fsm.LevelDeployments {
-		c.Release = release
-	} else if s == Old && g.State.Level() >= fsm.LevelTruth { // this level can name only a template version
-		c.Template, c.Version = release.Template, release.Version
-	}
+	c.Release = g.Sources[s].Release
 	d.Propose(c)
 
 	g.Launching += len(p.Nodes)

@@ -46,11 +46,7 @@ func (p *Pass) HasSilentNodes() bool { return len(p.Avoid) > 0 }
 
 // NewLaunch returns the launch of one instance on a node that this pass has chosen.
 func (p *Pass) NewLaunch(node string) fsm.Launch {
-	l := fsm.Launch{ID: p.NewID(), Node: node}
-	if p.State.Level() >= fsm.LevelSafeguards {
-		l.ChosenAt = p.State.Revision()
-	}
-	return l
+	return fsm.Launch{ID: p.NewID(), Node: node, ChosenAt: p.State.Revision()}
 }
 
 // DefaultLaunchBurst is the default of [Limits.LaunchBurst].

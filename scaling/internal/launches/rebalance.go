@@ -54,7 +54,7 @@ func isQuiet(g *group.Group) bool {
 		}
 		return !i.Serves() || g.State.IsRetained(i) || i.StableAt.After(g.Now)
 	}
-	canLaunch := g.State.Level() >= fsm.LevelDeployments && g.Sources[group.Own].Template != nil
+	canLaunch := g.Sources[group.Own].Template != nil
 	isWhole := len(g.Usable[group.Own]) == g.Spec.Desired && g.NumActive() == g.Spec.Desired
 	return canLaunch && isWhole && g.Rollout == nil && g.Control == nil && !g.Instances.Any(isUnsettled)
 }

@@ -74,7 +74,7 @@ func readyToCount(g *group.Group, advances bool) (ready instance.List, wake time
 func MayOverlap(g *group.Group) bool {
 	u := g.Spec.Update
 	switch {
-	case u.MaxSurge != nil || u.Bake != nil || g.State.Level() < fsm.LevelSafeguards:
+	case u.MaxSurge != nil || u.Bake != nil:
 		return false
 	case !g.IsTrying() || g.Previous.IsZero() || g.RolloutIs(fsm.RolloutFailed) || !g.Traffic.IsZero():
 		return false

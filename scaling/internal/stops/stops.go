@@ -52,9 +52,7 @@ func Trim(g *group.Group, s group.Side) group.Decision {
 		return d
 	}
 
-	cause, protectsFrom := trimCause(g, s)
-	protects := g.State.Level() >= protectsFrom
-	protected := g.Usable[s].Where(func(i *fsm.Instance) bool { return protects && g.IsProtected(i) })
+	protected := g.Usable[s].Where(g.IsProtected)
 	for _, i := range protected {
 		d.WakeAt(g.Protections[i].Until)
 	}
@@ -64,25 +62,25 @@ func Trim(g *group.Group, s group.Side) group.Decision {
 		keepForProtection = min(keepForProtection, g.Spec.MaxSize)
 	}
 	keep := max(g.Keep[s], keepForProtection)
-	sparesProtected := protects && len(protected) <= keep
+	sparesProtected := len(protected) <= keep
 
 	order, wake := trimOrder(g, s)
 	d.WakeAt(wake)
 	sorted := g.Usable[s].Sorted(order) // protected instances come last
 	d.After.Usable[s] = sorted
-	d.StopWith(sorted.First(len(sorted)-keep), fsm.StopInstances{Cause: cause, SpareProtected: sparesProtected})
+	d.StopWith(sorted.First(len(sorted)-keep), fsm.StopInstances{Cause: trimCause(g, s), SpareProtected: sparesProtected})
 	return d
 }
 
-// trimCause says why a side's surplus stops, and from which feature level protected instances are spared.
-func trimCause(g *group.Group, s group.Side) (cause string, protectsFrom int) {
+// trimCause says why a side's surplus stops.
+func trimCause(g *group.Group, s group.Side) string {
 	switch s {
 	case group.Old:
-		return "replaced by " + g.Spec.Release().String(), fsm.LevelCanaries
+		return "replaced by " + g.Spec.Release().String()
 	case group.Baseline:
-		return "no longer needed as a canary baseline", fsm.LevelCanaries
+		return "no longer needed as a canary baseline"
 	}
-	return fmt.Sprintf("scale-in: desired is %d", g.Spec.Desired), fsm.LevelAutoscaling
+	return fmt.Sprintf("scale-in: desired is %d", g.Spec.Desired)
 }
 
 // trimOrder returns the order in which a side's surplus stops, and when time alone changes that order.
@@ -133,7 +131,7 @@ func Replaced(g *group.Group) group.Decision {
 
 	cause := g.LeaveCause() + "; enough other instances are healthy"
 	if !g.IsUpdating && len(g.Leaving) > g.Spec.Desired {
-		cause, _ = trimCause(g, group.Own)
+		cause = trimCause(g, group.Own)
 	}
 
 	kept, wake := budget.KeptForLink(g)

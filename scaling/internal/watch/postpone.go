@@ -25,7 +25,7 @@ func (w watcher) unlessPostponed(s step) step {
 		return postponed
 	case !isOver:
 		return step{wake: compare.Sooner(outage.Until, watch.Until)}
-	case w.Now.Before(limit) && w.State.Level() >= fsm.LevelApplications:
+	case w.Now.Before(limit):
 		postponed.until = compare.Sooner(outage.Until, limit)
 		return postponed
 	}

@@ -108,7 +108,6 @@ func (w *world) memory(shardBytes int64) {
 
 // durableKeys places a group's 16 shards of durable keys, which each take some bytes of disks with a limit of 1,000.
 func (w *world) durableKeys(shardBytes int64) {
-	w.Apply(fsm.RaiseLevel{To: fsm.NewestLevel})
 	w.Apply(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	w.Apply(fsm.PutTemplate{Template: fsm.Template{Name: "lots", Driver: "process", Command: fsm.SampleCommand}})
 	service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}

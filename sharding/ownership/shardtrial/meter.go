@@ -328,7 +328,7 @@ type Reading struct {
 	Asked int64 `json:"asked,omitempty"`
 	// OfAlarms is set if the attempts are those of alarms, and not of clients.
 	OfAlarms bool `json:"ofAlarms,omitempty"`
-	// Failed says which of those the new version has failed. Releases up to 0.7.0 leave it out.
+	// Failed says which of those the new version has failed.
 	Failed FailedWork `json:"failed,omitzero"`
 }
 

@@ -30,7 +30,7 @@ type Trial struct {
 // where it could not take the shards back, or during canary steps.
 func Of(s *fsm.State, group string) *Trial {
 	g, exists := s.Groups.Get(group)
-	if !exists || g.Service == nil || g.Service.RouteByShard == nil || s.Level() < fsm.LevelStateful {
+	if !exists || g.Service == nil || g.Service.RouteByShard == nil {
 		return nil
 	}
 

@@ -123,12 +123,11 @@ func (d *decider) awaitJoin() bool {
 	return true
 }
 
-// leaveFullDisk drops a follower whose disk is full, or hands the shard over if the leader's is. At older feature levels
-// the next leader would not learn of the full disk, and would hand the shard back.
+// leaveFullDisk drops a follower whose disk is full, or hands the shard over if the leader's is.
 func (d *decider) leaveFullDisk() bool {
 	s := d.shard
 	full, othersSuffice := s.fullInSync()
-	if full == 0 || !othersSuffice || !s.SharesFullDisks {
+	if full == 0 || !othersSuffice {
 		return false
 	}
 	if full != s.Self {

@@ -20,7 +20,7 @@ func settled() *insync.Shard {
 		Stores: []insync.Store{
 			{Number: 1, Node: "n1"}, {Number: 2, Node: "n2", Streams: true}, {Number: 3, Node: "n3", Streams: true}, {Number: 4, Node: "n4"},
 		},
-		Patience: insync.MinPatience, SharesFullDisks: true, MayHandOver: true, MayDrop: true,
+		Patience: insync.MinPatience, MayHandOver: true, MayDrop: true,
 	}
 }
 
@@ -37,7 +37,6 @@ func splitExpected(s *insync.Shard)   { s.ExpectsSplit = true }
 func held(s *insync.Shard)            { s.IsHeld = true }
 func holdOverdue(s *insync.Shard)     { s.IsHoldOverdue = true }
 func shuttingDown(s *insync.Shard)    { s.IsShuttingDown = true }
-func oldLevel(s *insync.Shard)        { s.SharesFullDisks = false }
 func storelessTarget(s *insync.Shard) { s.HasTargetWithoutStore = true }
 func noHandOverLeft(s *insync.Shard)  { s.MayHandOver = false }
 func noDropLeft(s *insync.Shard)      { s.MayDrop = false }
@@ -152,7 +151,6 @@ var decisions = []struct {
 
 	{"a full follower is dropped", given{full(2)}, then{drops(2)}},
 	{"a full follower stays if it is needed", given{full(2), noSpare}, then{rests}},
-	{"a full follower stays at an old feature level", given{full(2), oldLevel}, then{rests}},
 	{"a full leader hands over", given{full(1), needsCopy(2)}, then{pauses, leads(3)}},
 	{"a full leader needs a follower that streams", given{full(1), needsCopy(2), needsCopy(3)}, then{rests}},
 	{"a full leader drops a follower that keeps its writes from draining", given{full(1), awaits(3), silent(3)}, then{pauses, drops(3), bans}},
@@ -258,7 +256,7 @@ var decisions = []struct {
 	{"a new leader keeps the shard for a while", given{targets(2, 1, 3), ledFor(time.Second)}, nil},
 	{"a target that needs a copy does not take over", given{targets(2, 1, 3), needsCopy(2)}, nil},
 	{"nor does a silent one", given{targets(2, 1, 3), silent(2)}, nil},
-	{"nor does a full one", given{targets(2, 1, 3), full(2), oldLevel}, nil},
+	{"a full one is dropped instead", given{targets(2, 1, 3), full(2)}, then{drops(2)}},
 	{"an unsteady target does not take over", given{targets(2, 1, 3), unsteady(2)}, nil},
 	{"it does if a replica waits to be dropped", given{targets(2, 3), unsteady(2)}, then{pauses, usesHandOver, leads(2)}},
 	{"a hand-over before a drop", given{targets(2, 1)}, then{pauses, usesHandOver, leads(2)}},

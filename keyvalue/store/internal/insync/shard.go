@@ -39,8 +39,7 @@ type Shard struct {
 	IsHeld        bool // writes are held for a split
 	IsHoldOverdue bool // the split for which they are held has not come in time
 
-	IsShuttingDown  bool
-	SharesFullDisks bool // the cluster's feature level lets stores announce that their disks are full
+	IsShuttingDown bool
 
 	// RunsTurns says that a program is working on a message or an alarm, whose reply only this leader can commit.
 	RunsTurns bool

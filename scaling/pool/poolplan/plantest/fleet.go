@@ -40,7 +40,7 @@ type Fleet struct {
 func New(start time.Time) *Fleet {
 	c := fsmtest.New()
 	c.Clock = func() time.Time { return start }
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	return &Fleet{Now: start, state: c.State()}
 }
 
