@@ -7,7 +7,7 @@ import (
 )
 
 // CopySource marks the volumes of a copy: a group that has the data of a backup beside the live group, and is
-// isolated from everything else (ADR 74). Its template has its name. It requires feature level 12.
+// isolated from everything else (ADR 74). Its template has its name.
 type CopySource struct {
 	// Group is the group that was saved, and Backup is the ID of the backup.
 	Group  string `json:"group"`

@@ -11,8 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
-// BackupSchedule has the leader save a backup at regular times, and delete old ones. Backup schedules require
-// feature level 11.
+// BackupSchedule has the leader save a backup at regular times, and delete old ones.
 type BackupSchedule struct {
 	Name string `json:"name"`
 	// At is a cron expression: minute, hour, day of month, month and day of week, such as "0 3 * * *". A name such
@@ -55,7 +54,7 @@ type BackupBucket struct {
 	AccessKeyID string `json:"accessKeyId"`
 	// Secret is the name of the secret that holds the secret access key. No template may use that secret.
 	Secret string `json:"secret"`
-	// UploadOnly says that the key may only upload, so backups are neither read back nor deleted. It requires feature level 12.
+	// UploadOnly says that the key may only upload, so backups are neither read back nor deleted.
 	UploadOnly bool `json:"uploadOnly,omitempty"`
 }
 

@@ -9,7 +9,6 @@ import (
 )
 
 // Cron runs a command of a group on a schedule. Each start is an ordinary run of the group's last good version.
-// Crons require feature level 11.
 type Cron struct {
 	Group string `json:"group"`
 	Name  string `json:"name"`

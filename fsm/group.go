@@ -43,7 +43,7 @@ type Group struct {
 	// its project.
 	Project string `json:"project,omitempty"`
 	// AllPorts lets the project reach every TCP port on which the group's containers listen, declared or not. Undeclared
-	// ports are not published on the nodes. A change restarts nothing. It requires feature level 13.
+	// ports are not published on the nodes. A change restarts nothing.
 	AllPorts bool `json:"allPorts,omitempty"`
 	// Aliases are further host names of the group in its project.
 	Aliases []string `json:"aliases,omitempty"`

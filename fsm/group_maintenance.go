@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 // Maintenance makes the proxies respond to a group's requests with 503. It is not part of the group, so that a deploy
-// does not end it. It requires feature level 11.
+// does not end it.
 type Maintenance struct {
 	Group string `json:"group"`
 	// Page is the HTML that browsers get; by default the service's error page, or a built-in one.

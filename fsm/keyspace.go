@@ -110,7 +110,7 @@ type Keyspace struct {
 	// Directory maps keys, or key prefixes ending in *, to shard numbers. The longest match wins.
 	Directory map[string]int `json:"directory,omitempty"`
 	// ShardNames maps names, such as "eu", to the shard numbers of a range or directory keyspace. If it is omitted, the
-	// keyspace keeps its names; an empty object removes them. It requires feature level 14.
+	// keyspace keeps its names; an empty object removes them.
 	ShardNames map[string]int `json:"shardNames,omitzero"`
 	// Placement is "balanced" (the default: equal shard counts), "ring" (consistent hashing with virtual nodes) or
 	// "load" (similar request rates; for owners whose service routes by the keyspace).

@@ -2,8 +2,7 @@ package fsm
 
 import "time"
 
-// NodePool is a set of machines of one size that the cluster creates and deletes as its work requires. Node pools
-// require feature level 11.
+// NodePool is a set of machines of one size that the cluster creates and deletes as its work requires.
 type NodePool struct {
 	Name string `json:"name"`
 	// Provider creates the machines. "command" runs the executable that the leader's --pool-command names.

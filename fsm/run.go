@@ -60,10 +60,10 @@ type RunSpec struct {
 	// Command is the executable, specified as in a template, and its arguments. It runs without a shell.
 	Command []string `json:"command,omitempty"`
 	// OwnCommand takes the place of Command: it runs what an instance would run, such as the image's own command. It
-	// is for the runFirst of a job: a group with maxSize 0, which runs once for each version. From feature level 13 on,
-	// a one-off run may have it too.
+	// is for the runFirst of a job: a group with maxSize 0, which runs once for each version.
+	// A one-off run may have it too.
 	OwnCommand bool `json:"ownCommand,omitempty"`
-	// Args replace the template's args, and need OwnCommand. A container keeps its entry point. They require feature level 13.
+	// Args replace the template's args, and need OwnCommand. A container keeps its entry point.
 	Args []string `json:"args,omitempty"`
 	// Timeout is how long the command may run before it is stopped; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
@@ -149,7 +149,7 @@ func (s RunSpec) validateArgs(f *fieldErrors, field string, t *Template) {
 }
 
 // Run is a one-off execution of a command for a group. It serves no requests and does not count toward the group's
-// size. Runs require feature level 10.
+// size.
 type Run struct {
 	// ID is the run's sequence number within its group.
 	ID    int    `json:"id"`
@@ -159,7 +159,7 @@ type Run struct {
 	// Release is the release that provides the program, settings and secrets.
 	Release Release `json:"release"`
 	RunSpec
-	// User replaces the user of the template's container, but does not become the owner of its volumes. It requires feature level 14.
+	// User replaces the user of the template's container, but does not become the owner of its volumes.
 	User string `json:"user,omitempty"`
 	// First is true if this is the runFirst of its version.
 	First bool `json:"first,omitempty"`

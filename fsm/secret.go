@@ -50,7 +50,7 @@ type SecretUse struct {
 	// As is "env", the default, or "file": a file that only the instance can read, in the
 	// directory that $PACELINE_SECRETS names.
 	As string `json:"as,omitempty"`
-	// Path is where a container also finds the file, such as /run/secrets/password. It requires feature level 12.
+	// Path is where a container also finds the file, such as /run/secrets/password.
 	Path string `json:"path,omitempty"`
 }
 

@@ -6,7 +6,7 @@ import (
 )
 
 // HTTPS serves a service's hosts on the nodes' HTTPS listeners, and redirects their HTTP listeners there. It requires
-// a secured cluster and feature level 11.
+// a secured cluster.
 type HTTPS struct {
 	// Secret is the name of a secret with a PEM certificate chain and its private key. If omitted, the cluster gets a
 	// certificate for each host through ACME.

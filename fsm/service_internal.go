@@ -7,7 +7,7 @@ import (
 )
 
 // InternalListener makes a service private: each node opens its port only on loopback and to that node's containers, and no
-// public listener routes to it. It requires feature level 11.
+// public listener routes to it.
 type InternalListener struct {
 	// Port is the same on every node. If omitted, the service keeps its port, or the cluster allocates one from 17000
 	// to 17999.

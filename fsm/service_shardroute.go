@@ -25,13 +25,13 @@ type ShardRoute struct {
 	// Without it, that is 10m, and up to a day more while the store has capacity. The responses take memory, as the keys do.
 	IdempotencyTTL Duration `json:"idempotencyTTL,omitzero"`
 	// Senders names up to 64 other groups whose turns may send messages to these keys; none by default. The program gets
-	// them if its version handles "groups". It requires feature level 16.
+	// them if its version handles "groups".
 	Senders *[]string `json:"senders,omitempty"` // a pointer keeps the type comparable
 	// TaskConcurrency is how many tasks each instance gets at a time, beside its alarms and messages; 2 by default. Each
 	// takes one of the instance's workers while it runs.
 	TaskConcurrency int `json:"taskConcurrency,omitempty"`
 	// Origins lists up to 64 other origins whose pages may open listeners with their visitors' cookies, such as
-	// "https://app.example.com", or "*" for all; none by default. It requires feature level 16.
+	// "https://app.example.com", or "*" for all; none by default.
 	Origins *[]string `json:"origins,omitempty"`
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Container has the settings that only containers have. It requires feature level 12.
+// Container has the settings that only containers have.
 type Container struct {
 	// ImageDefaults uses the image's HEALTHCHECK unless the template has a health check, and fills new volumes with
 	// the image's files at their paths.
@@ -42,10 +42,9 @@ type Container struct {
 	// Ports are further TCP ports of the container, beside networking.containerPort. A free port of the node maps to each.
 	Ports []int `json:"ports,omitempty"`
 	// Ulimits replace the engine's default resource limits. A node lowers a limit that exceeds its --docker-max-limit.
-	// They require feature level 13.
 	Ulimits []Ulimit `json:"ulimits,omitempty"`
 	// PidsLimit is how many processes and threads the container may have: 4096 by default, and -1 for as many as the
-	// node's --docker-max-limit allows. It requires feature level 13.
+	// node's --docker-max-limit allows.
 	PidsLimit int64 `json:"pidsLimit,omitempty"`
 }
 

@@ -10,7 +10,7 @@ import (
 // MaxFileMounts is how many files and directories a template may mount.
 const MaxFileMounts = 64
 
-// FileMount gives a container an uploaded file or directory, read-only. It requires feature level 12.
+// FileMount gives a container an uploaded file or directory, read-only.
 type FileMount struct {
 	// Path is where the container finds it. It may be inside a volume or another mount.
 	Path string `json:"path"`

@@ -17,7 +17,7 @@ import (
 // delete both ends of a link in any order.
 
 // Link gives instances the address of an internal service, as the variables NAME_HOST, NAME_PORT and, for HTTP,
-// NAME_URL. It is no access control. Links require feature level 11.
+// NAME_URL. It is no access control.
 type Link struct {
 	// Group is the group of the internal service.
 	Group string `json:"group"`

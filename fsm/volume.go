@@ -102,7 +102,7 @@ type VolumePreparation struct {
 }
 
 // VolumeSet is all volumes of one group. They are on one node and move together. The set outlives
-// its group, and a new group of that name gets it. Volumes require feature level 11.
+// its group, and a new group of that name gets it.
 type VolumeSet struct {
 	Group string `json:"group"`
 	// Template is the group's template. Only a token that covers it can give the volumes to a new group.
@@ -120,7 +120,7 @@ type VolumeSet struct {
 	Prepared VolumePreparation `json:"prepared,omitzero"`
 	// Held says why nothing is launched until a user deploys, restarts or rolls back the group.
 	Held string `json:"held,omitempty"`
-	// HeldFor is what last ran on the volumes, while the group is held after a return to them. It requires feature level 12.
+	// HeldFor is what last ran on the volumes, while the group is held after a return to them.
 	HeldFor *EarlierVolumes `json:"heldFor,omitempty"`
 	// Loading is the ID of the backup whose dump the volumes await. Until it is loaded, the group is not routed, and
 	// groups that link it do not start.
@@ -142,7 +142,7 @@ type VolumeSet struct {
 	// CopyOf is set if the group is a copy from a backup. Its volumes are deleted with it.
 	CopyOf *CopySource `json:"copyOf,omitempty"`
 	// FormerSet is the set that the group was in when it was deleted, or when a restore took it out. It ends with the
-	// next version of the group, and requires feature level 13.
+	// next version of the group.
 	FormerSet SetName `json:"formerSet,omitzero"`
 	// Guests has what is remembered of the groups that mount the shared volumes.
 	Guests []VolumeGuest `json:"guests,omitempty"`

@@ -7,7 +7,7 @@ import (
 )
 
 // BackupCommands put the volumes of a group into backups. Unless RestoreBeforeStart is set, both commands run inside
-// the group's instance, as `paceline exec` would run them. They require feature level 11.
+// the group's instance, as `paceline exec` would run them.
 type BackupCommands struct {
 	// Dump writes a consistent copy of the data to standard output, and exits with status 0.
 	Dump []string `json:"dump"`
@@ -15,7 +15,7 @@ type BackupCommands struct {
 	// started on empty volumes, and that is restarted afterwards.
 	Restore []string `json:"restore"`
 	// RestoreBeforeStart runs the restore command on its own, on empty volumes, before any instance starts. It is for
-	// a command that writes the program's files, and requires feature level 12.
+	// a command that writes the program's files.
 	RestoreBeforeStart bool `json:"restoreBeforeStart,omitempty"`
 	// Timeout is how long each command may run; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`

@@ -25,7 +25,7 @@ const (
 	maxBackupPause     = time.Minute
 )
 
-// GroupBackup configures the backups of a group's volumes. It requires feature level 12.
+// GroupBackup configures the backups of a group's volumes.
 type GroupBackup struct {
 	// Method is files, commands or none. If omitted, it is commands if the template has them, and otherwise files,
 	// unless the group has had its volumes since before feature level 12.

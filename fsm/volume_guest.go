@@ -10,7 +10,7 @@ import (
 )
 
 // VolumeGuest is what the rollouts of a guest need to remember about an owner's volumes. It does not make the group a
-// guest, and a new guest has none. It requires feature level 12.
+// guest, and a new guest has none.
 type VolumeGuest struct {
 	Group string `json:"group"`
 	// Healthy is the last release that was healthy with write access to the data.

@@ -10,7 +10,7 @@ import (
 const loadLease = time.Minute
 
 // VolumeLoad is one attempt to load a dump into new volumes. They get no traffic before [FinishLoad], so until then
-// [RollBackLoad] loses no client's write. It requires feature level 12.
+// [RollBackLoad] loses no client's write.
 //
 //	[files, or restore command as a run] ─► instances, not routed ─► FinishLoad
 //	                 └──────────────────────────────┴──────────────► RollBackLoad, if there is a fallback

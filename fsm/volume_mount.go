@@ -10,8 +10,7 @@ import (
 	"unicode"
 )
 
-// VolumeMount gives the instance of a group one of the group's volumes, or a shared one of another group. All fields
-// but Name and Path require feature level 12.
+// VolumeMount gives the instance of a group one of the group's volumes, or a shared one of another group.
 type VolumeMount struct {
 	// Name is the volume's name within its group. A process finds it at $PACELINE_VOLUMES/NAME.
 	Name string `json:"name"`

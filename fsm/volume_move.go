@@ -43,7 +43,7 @@ type VolumeMove struct {
 	Attempt int `json:"attempt"`
 	// Stops is how often the instance was stopped since a user began or resumed the move.
 	Stops int `json:"stops,omitempty"`
-	// Complete is true while the verified copy waits for the volumes that move with it. It requires feature level 12.
+	// Complete is true while the verified copy waits for the volumes that move with it.
 	Complete bool `json:"complete,omitempty"`
 	// Reason says why the move was last interrupted, or has failed.
 	Reason string `json:"reason,omitempty"`

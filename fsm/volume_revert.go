@@ -7,7 +7,7 @@ import (
 )
 
 // EarlierVolumes are volumes that a restore or a revert has replaced, and that their group can return to. Their
-// directories are among the set's copies; the entry ends with any of them. They require feature level 12.
+// directories are among the set's copies; the entry ends with any of them.
 type EarlierVolumes struct {
 	Node    string   `json:"node"`
 	Volumes []Volume `json:"volumes"`
