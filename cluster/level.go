@@ -55,7 +55,7 @@ func (p *process) errBelowLevel() *fsm.Error {
 	}
 	return fsm.Errorf(fsm.Unavailable, "node", p.cfg.Name, "does not serve yet: its state is at feature level %d, and this version needs %d", level, fsm.OldestLevel).
 		WithHint("the level rises once a quorum of the nodes runs this version; each node's --join must name a running node; "+
-			"if a member is gone for good and %s leads, remove that member; see `paceline status`", fsm.OldestRelease)
+			"if a member is gone for good and %s leads, remove that member through a node that runs %s", fsm.OldestRelease, fsm.OldestRelease)
 }
 
 // handleAtLevel registers the handler of a kind of stream. Below the level, such streams are closed at once.

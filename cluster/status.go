@@ -125,7 +125,8 @@ func (c *Cluster) trouble() string {
 	case now.stalled || now.isMirrored:
 		return "the disk has stalled"
 	case hasLeader(c.consensus) && isBelowLevel:
-		return c.errBelowLevel().Error()
+		refusal := c.errBelowLevel()
+		return refusal.Error() + "; " + refusal.Hint
 	case hasLeader(c.consensus):
 		return ""
 	case waiting != "":

@@ -19,6 +19,8 @@ func admitAtLevel(c *Call) error {
 		return err
 	}
 
+	c.LastRead = nil
+	c.Index, c.Stale = 0, 0
 	c.Complete = cluster.Confirmed()
 	return c.Admit() // in the newer state, the token may be revoked, or the cluster secured
 }
