@@ -23,7 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// starterFolder has the Python starter in the source of a release.
+// starterFolder has the Python starter.
 const starterFolder = "cmd/app/starter/files/python"
 
 // starterServer returns the starter's main.py as one file, for a handler that needs no packages.
@@ -212,7 +212,8 @@ func TestKillsOfAStarterWithoutLengthsFailNoRequest(t *testing.T) {
 	must(t, err)
 
 	const size = 2
-	read := func(name string) string { return outputOf(t, "cat", filepath.Join(source, starterFolder, name)) }
+	folder := filepath.Join(source, "internal/app/starter/files/python") // its path in that release
+	read := func(name string) string { return outputOf(t, "cat", filepath.Join(folder, name)) }
 	s := startHandler(t, read("main.py"), read("handler.py"), size)
 
 	ctx, stop := context.WithCancel(t.Context())
