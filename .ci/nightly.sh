@@ -3,7 +3,7 @@
 # The tests that have a part of their own, by the start of their names.
 readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts|MultiDisks' SIM_REVERTS=Reverts
 readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool' SIM_DURABLE=DurableKeys SIM_TURNS=Turns
-readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|OlderExample|OlderNode' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
+readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|Older|NodeReturnsToMixedCluster|LastRelease' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth

@@ -45,7 +45,9 @@ func TestWriteFixture(t *testing.T) {
 	n := f.nodes[0]
 	f.layOut()
 
-	program, err := os.ReadFile(releaseBinary(t, from))
+	bin, err := from.Binary(t.Context())
+	must(t, err)
+	program, err := os.ReadFile(bin)
 	must(t, err)
 	f.writeFile("paceline", string(program)) // the records of instances name the binary
 	f.startOld(f.path("paceline"))

@@ -28,8 +28,8 @@ func TestLateVoterReportsLostChanges(t *testing.T) {
 	server := httptest.NewServer(receiver)
 	defer server.Close()
 
-	f := running(t, 3, "--hold-feature-level", "13")
-	f.reachesLevel(13)
+	f := running(t, 3, "--hold-feature-level", fmt.Sprint(fsm.OldestLevel))
+	f.reachesLevel(fsm.OldestLevel)
 	good, reverted, away := f.nodes[0], f.nodes[1], f.nodes[2]
 	_, err := f.any().PutSecret(t.Context(), "hook", []byte(server.URL))
 	must(t, err)

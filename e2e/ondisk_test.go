@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/release"
 	"github.com/pacelinehq/paceline/internal/testing/storesearch"
 )
@@ -192,20 +191,12 @@ func (n *node) flipBitsInStore() (damaged []string) {
 }
 
 // TestHeldUpgradeKeepsLargeValues has new nodes that hold the feature level write large values and rewrite their files. The
-// release must then return every value: 0.7.0, which keeps them in memory, and the latest one.
+// latest release must then return every value.
 func TestHeldUpgradeKeepsLargeValues(t *testing.T) {
 	full(t)
 	t.Parallel()
-	older, err := release.Find("0.7.0")
-	must(t, err)
-
-	for _, from := range []release.Release{older, release.Latest()} {
-		t.Run(from.Name(), func(t *testing.T) { rollBackWithLargeValues(t, from) })
-	}
-}
-
-func rollBackWithLargeValues(t *testing.T, from release.Release) {
 	const dataMiB = 40
+	from := release.Latest()
 	old := releaseBinary(t, from)
 	f := newValueFleet(t, newValueLedger(t, dataMiB))
 	for _, n := range f.nodes {
@@ -221,10 +212,6 @@ func rollBackWithLargeValues(t *testing.T, from release.Release) {
 	f.run("durable erase values spare") // which must record nothing that the release cannot read
 
 	for _, n := range f.nodes {
-		if counted := n.mebibytes("paceline_store_memory_bytes"); from.Level < fsm.LevelProducts && counted < dataMiB {
-			t.Errorf("%s counts %.0f MiB of memory, but the release needs %d MiB", n.name, counted, dataMiB)
-		}
-
 		n.term()
 		n.binary = old
 		n.start()

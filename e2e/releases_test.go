@@ -31,9 +31,12 @@ type releaseFleet struct {
 // building keeps parallel tests from compiling the same packages at once.
 var building sync.Mutex
 
-// releaseBinary returns a release's binary, and skips the test where git history is missing.
+// releaseBinary returns a release's binary. A build takes minutes, so it skips the test before the nightly tier, and also where
+// git history is missing. Call it before any costly set-up, and name the test in UPGRADES of .ci/nightly.sh.
 func releaseBinary(t *testing.T, r release.Release) string {
 	t.Helper()
+	full(t)
+
 	building.Lock()
 	defer building.Unlock()
 

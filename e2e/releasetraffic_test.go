@@ -110,15 +110,11 @@ func (f *releaseFleet) startTraffic(inv *inventory) *upgradeTraffic {
 	u.client(ctx, func(n *node, k int) error {
 		return u.write(n, fmt.Sprintf("/v1/groups/carts/sessions/during-%d/data", k), k)
 	})
-	if f.secured() {
-		u.client(ctx, func(n *node, k int) error {
-			return u.write(n, fmt.Sprintf("/v1/keyspaces/%s/keys/during-%d", keptKeyspaces[k%len(keptKeyspaces)], k), k)
-		})
-	}
+	u.client(ctx, func(n *node, k int) error {
+		return u.write(n, fmt.Sprintf("/v1/keyspaces/%s/keys/during-%d", keptKeyspaces[k%len(keptKeyspaces)], k), k)
+	})
 	if f.hasDurableKeys() {
 		u.client(ctx, countInTurn)
-	}
-	if f.hasTurns() {
 		u.client(ctx, repeatTurns)
 	}
 	return u

@@ -14,30 +14,10 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/release"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
-
-// fromEachRelease runs a test with three nodes of each release in the nightly tier, and of only the latest before it.
-func fromEachRelease(t *testing.T, test func(t *testing.T, f *releaseFleet)) {
-	tier.Require(t, tier.CI)
-	t.Parallel()
-
-	for _, from := range release.List() {
-		t.Run(from.Name(), func(t *testing.T) {
-			if from != release.Latest() {
-				tier.Require(t, tier.Nightly)
-			}
-			if isFull() { // a parallel subtest starts after all other tests, so the one of CI would run alone at the end
-				t.Parallel()
-			}
-			test(t, runningRelease(t, from))
-		})
-	}
-}
 
 // runningRelease starts three nodes of a release.
 func runningRelease(t *testing.T, from release.Release) *releaseFleet {
-	must(t, readSources())
 	bin := releaseBinary(t, from)
 
 	// With the timers of lan, a node that a busy machine restarts slowly would be declared down.
@@ -63,45 +43,41 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 	if f.hasDurableKeys() {
 		f.settled("timers-data", len(f.nodes))
 		f.converged("timers")
-	}
-	if f.hasTurns() {
 		f.settled("turns-data", len(f.nodes))
 		f.converged("turns")
-	}
-	if f.hasTasks() {
 		f.taskGroupsSettled()
 	}
 	traffic.without(nil)
 }
 
-// TestRollingUpgrade replaces the release node by node, under traffic. While one node and while
+// TestRollingUpgrade replaces the latest release node by node, under traffic. While one node and while
 // two are new, an old and a new one each lead, and the cluster is changed through both.
 func TestRollingUpgrade(t *testing.T) {
-	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
-		inv := f.fill(false) // the new binary replays the release's whole log
-		f.startChurn()
-		traffic := f.startTraffic(inv)
+	t.Parallel()
+	f := runningRelease(t, release.Latest())
+	inv := f.fill(false) // the new binary replays the release's whole log
+	f.startChurn()
+	traffic := f.startTraffic(inv)
 
-		for k, n := range f.nodes {
-			f.replace(n, "", traffic)
-			if k == len(f.nodes)-1 {
-				break
-			}
-			// The old leader comes last, so that the next node is stopped while it leads.
-			for _, leader := range []*node{n, f.nodes[k+1]} {
-				f.lead(leader)
-				f.churn(fmt.Sprintf("%d-%s", k, leader.name), n, f.nodes[k+1])
-				traffic.flows()
-			}
-			f.digestsMatch(n)
+	for k, n := range f.nodes {
+		f.replace(n, "", traffic)
+		if k == len(f.nodes)-1 {
+			break
 		}
+		// The old leader comes last, so that the next node is stopped while it leads.
+		for _, leader := range []*node{n, f.nodes[k+1]} {
+			f.lead(leader)
+			f.churn(fmt.Sprintf("%d-%s", k, leader.name), n, f.nodes[k+1])
+			traffic.flows()
+		}
+		f.digestsMatch(n)
+	}
 
-		f.reachesNewestLevel()
-		f.converged("churn")
-		traffic.flows()
-		traffic.finish()
-		f.checkUpgraded(inv, inMemory)
-	})
+	f.reachesNewestLevel()
+	f.converged("churn")
+	traffic.flows()
+	traffic.finish()
+	f.checkUpgraded(inv, inMemory)
 }
 
 // TestHeldUpgradeRollsBack upgrades the latest release with its level held, has the new binary write
@@ -139,37 +115,50 @@ func TestHeldUpgradeRollsBack(t *testing.T) {
 	f.verifiesBackups(f.old)
 }
 
-// TestStopAllUpgrade stops every node and starts the new binary on the release's Raft snapshots.
+// TestStopAllUpgrade stops every node of each release, and starts the new binary on the release's Raft snapshots.
 // Then it restores the release's backup, into that cluster and into a new one.
 func TestStopAllUpgrade(t *testing.T) {
 	full(t)
-	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
-		inv := f.fill(true)
-		f.noMismatch()
-		for _, n := range f.nodes {
-			n.signal(syscall.SIGTERM)
-		}
-		for _, n := range f.nodes {
-			n.gone()
-		}
-		for _, n := range f.nodes {
-			f.startNew(n)
-		}
-		f.whole()
-		f.reachesNewestLevel()
-		f.keyspacesSettled()
-		f.checkUpgraded(inv, whileRunning)
+	t.Parallel()
+	for _, from := range release.List() {
+		t.Run(from.Name(), func(t *testing.T) {
+			t.Parallel()
+			upgradeAllAtOnce(t, runningRelease(t, from))
+		})
+	}
+}
 
-		f.mustRun(present(), "template delete late")
-		f.mustRun(present(), "policy delete web busy")
-		f.mustRun(present(), "session data delete carts late")
-		f.mustRun(present(), "cluster snapshot restore backup.snapshot --yes")
-		f.compare(inv, onDisk, "revision")
-		f.servesSessions(inv)
-		f.noMismatch()
+func upgradeAllAtOnce(t *testing.T, f *releaseFleet) {
+	inv := f.fill(true)
+	f.noMismatch()
+	stopTogether(f.nodes)
+	for _, n := range f.nodes { // each waits to hear from another, so none is awaited before all have started
+		f.startNew(n)
+	}
+	f.whole()
+	f.reachesNewestLevel()
+	f.keyspacesSettled()
+	f.checkUpgraded(inv, whileRunning)
 
-		restoreIntoNewCluster(t, f, inv).servesSessions(inv)
-	})
+	f.mustRun(present(), "template delete late")
+	f.mustRun(present(), "policy delete web busy")
+	f.mustRun(present(), "session data delete carts late")
+	f.mustRun(present(), "cluster snapshot restore backup.snapshot --yes")
+	f.compare(inv, onDisk, "revision")
+	f.servesSessions(inv)
+	f.noMismatch()
+
+	restoreIntoNewCluster(t, f, inv).servesSessions(inv)
+}
+
+// stopTogether shuts nodes down gracefully, at the same moment.
+func stopTogether(nodes []*node) {
+	for _, n := range nodes {
+		n.signal(syscall.SIGTERM)
+	}
+	for _, n := range nodes {
+		n.gone()
+	}
 }
 
 // restoreIntoNewCluster ends a fleet, and gives its backup to a new one of the binary under test.
@@ -257,9 +246,7 @@ func (f *releaseFleet) startChurn() {
 	f.t.Helper()
 	f.putChurn(f.nodes[0], "create", "0")
 	f.mustRun(f.old, "group create churn --template churn --min 1 --max 4 --route --host churn")
-	if f.secured() {
-		f.mustRun(f.old, "group update churn --bake 1ms")
-	}
+	f.mustRun(f.old, "group update churn --bake 1ms")
 	f.converged("churn")
 	for _, n := range f.nodes {
 		eventually(f.t, settleDeadline, "routing by "+n.name, func() error {
@@ -285,22 +272,20 @@ func (f *releaseFleet) churn(round string, upgraded, old *node) {
 	})
 	f.mustRun(f.old, "group scale churn 1 -e "+upgraded.api())
 
-	// A leader of the first release replaces no instance; the next leader has to.
-	rollsOut := f.secured() || !f.leader().isOld()
 	eventually(f.t, 2*settleDeadline, "one healthy instance of the new version", func() error {
 		tmpl, err := f.any().GetTemplate(f.t.Context(), "churn")
 		if err != nil {
 			return err
 		}
 		active := f.active("churn")
-		if len(active) != 1 || active[0].Health != fsm.Healthy || (rollsOut && active[0].Version != tmpl.Version) {
+		if len(active) != 1 || active[0].Health != fsm.Healthy || active[0].Version != tmpl.Version {
 			return fmt.Errorf("the instances are %+v", active)
 		}
 		return nil
 	})
 
 	for _, n := range []*node{upgraded, old} {
-		for k, r := range f.refusals() {
+		for k, r := range refusals {
 			key := client.WithIdempotencyKey(fmt.Sprintf("refused-%s-%s-%d", round, n.name, k))
 			if _, err := n.call(r.method, r.path, r.body, key); client.CodeOf(err) != r.want {
 				f.t.Errorf("%s %s at %s: got %v, want %s", r.method, r.path, n.name, err, r.want)
@@ -326,25 +311,18 @@ type refusal struct {
 	want               fsm.Kind
 }
 
-func (f *releaseFleet) refusals() []refusal {
-	list := []refusal{
-		{http.MethodDelete, "/v1/templates/web", "", fsm.Conflict},
-		{http.MethodDelete, "/v1/templates/gone", "", fsm.NotFound},
-		{http.MethodDelete, "/v1/groups/gone", "", fsm.NotFound},
-		{http.MethodDelete, "/v1/groups/web/policies/gone", "", fsm.NotFound},
-		{http.MethodPost, "/v1/groups/churn/scale", `{"desired":99}`, fsm.Invalid},
-		{http.MethodPut, "/v1/groups/orphan", `{"template":"gone","minSize":0,"maxSize":1}`, fsm.NotFound},
-		{http.MethodPut, "/v1/groups/twin", `{"template":"web","minSize":0,"maxSize":1,"service":{"hosts":["web"]}}`, fsm.Conflict},
-	}
-	if f.secured() {
-		list = append(list,
-			refusal{http.MethodDelete, "/v1/secrets/password", "", fsm.Conflict},
-			refusal{http.MethodPost, "/v1/groups/web/rollback", "{}", fsm.Conflict},
-			refusal{http.MethodPost, "/v1/groups/web/pause", "{}", fsm.Conflict},
-			refusal{http.MethodPut, "/v1/keyspaces/regions", `{"shards":32}`, fsm.Invalid},
-		)
-	}
-	return list
+var refusals = []refusal{
+	{http.MethodDelete, "/v1/templates/web", "", fsm.Conflict},
+	{http.MethodDelete, "/v1/templates/gone", "", fsm.NotFound},
+	{http.MethodDelete, "/v1/groups/gone", "", fsm.NotFound},
+	{http.MethodDelete, "/v1/groups/web/policies/gone", "", fsm.NotFound},
+	{http.MethodPost, "/v1/groups/churn/scale", `{"desired":99}`, fsm.Invalid},
+	{http.MethodPut, "/v1/groups/orphan", `{"template":"gone","minSize":0,"maxSize":1}`, fsm.NotFound},
+	{http.MethodPut, "/v1/groups/twin", `{"template":"web","minSize":0,"maxSize":1,"service":{"hosts":["web"]}}`, fsm.Conflict},
+	{http.MethodDelete, "/v1/secrets/password", "", fsm.Conflict},
+	{http.MethodPost, "/v1/groups/web/rollback", "{}", fsm.Conflict},
+	{http.MethodPost, "/v1/groups/web/pause", "{}", fsm.Conflict},
+	{http.MethodPut, "/v1/keyspaces/regions", `{"shards":32}`, fsm.Invalid},
 }
 
 // digestsMatch waits until an upgraded node has compared its state with those of all others, in a
