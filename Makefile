@@ -193,9 +193,6 @@ test-apps: bin/testsum ## Test Django, Node.js, nginx, gRPC, HTTPS and the shop;
 	@e2e/apps/install.sh
 	@$(TEST) -count=1 $(ARGS) ./e2e/apps -args -apps '$(or $(APPS),all)'
 
-test-upgrade: bin/testsum ## Upgrade clusters of releases under traffic, which it builds from git history; TIER=nightly takes all releases
-	@$(TEST) -count=1 -run Upgrade ./e2e
-
 test-compose: bin/testsum ## Take the tour and the faults with docker-compose.yml; SEEDS=1 shortens it; needs a Docker engine
 	@$(call testsum,nightly,$(SEEDS)) -timeout 2h -count=1 -run TestCompose ./e2e
 
