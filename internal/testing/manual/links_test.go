@@ -77,12 +77,12 @@ var (
 	heading    = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 	notInSlug  = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`)
 	testName   = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark)[A-Z]\w*`)
-	testFunc   = regexp.MustCompile(`(?m)^func (\w+)\(`)
 	pageName   = regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
 )
 
 // brokenLinks returns the relative links of all Markdown files that lead to no file or heading.
 func brokenLinks(t *testing.T, repo fs.FS) []string {
+	exists := existsIn(t, repo)
 	var broken []string
 	for _, file := range filesOf(t, repo, ".md") {
 		text := fencedCode.ReplaceAllString(read(t, repo, file), "")
@@ -97,7 +97,7 @@ func brokenLinks(t *testing.T, repo fs.FS) []string {
 			if name != "" {
 				target = path.Join(path.Dir(file), name)
 			}
-			if !exists(t, repo, target, anchor) {
+			if !exists(target, anchor) {
 				broken = append(broken, file+": "+m[1])
 			}
 		}
@@ -105,11 +105,22 @@ func brokenLinks(t *testing.T, repo fs.FS) []string {
 	return broken
 }
 
-func exists(t *testing.T, repo fs.FS, file, anchor string) bool {
-	if _, err := fs.Stat(repo, file); err != nil {
-		return false
+// existsIn returns a function that reports whether a file exists, and its anchor if one is given. It reads each page once.
+func existsIn(t *testing.T, repo fs.FS) func(file, anchor string) bool {
+	anchors := map[string][]string{}
+	return func(file, anchor string) bool {
+		if _, err := fs.Stat(repo, file); err != nil {
+			return false
+		}
+		if anchor == "" {
+			return true
+		}
+
+		if _, isRead := anchors[file]; !isRead {
+			anchors[file] = anchorsOf(read(t, repo, file))
+		}
+		return slices.Contains(anchors[file], anchor)
 	}
-	return anchor == "" || slices.Contains(anchorsOf(read(t, repo, file)), anchor)
 }
 
 // anchorsOf returns the anchors that GitHub gives to the headings of a page.
@@ -133,8 +144,11 @@ func anchorsOf(page string) []string {
 func unknownTests(t *testing.T, repo fs.FS) []string {
 	known := map[string]bool{}
 	for _, file := range filesOf(t, repo, "_test.go") {
-		for _, m := range testFunc.FindAllStringSubmatch(read(t, repo, file), -1) {
-			known[m[1]] = true
+		for line := range strings.Lines(read(t, repo, file)) {
+			if declaration, isFunc := strings.CutPrefix(line, "func "); isFunc {
+				name, _, _ := strings.Cut(declaration, "(")
+				known[name] = true
+			}
 		}
 	}
 
@@ -151,19 +165,29 @@ func unknownTests(t *testing.T, repo fs.FS) []string {
 
 // unknownPages returns the pages that a string or comment of a program names and that do not exist.
 func unknownPages(t *testing.T, repo fs.FS) []string {
+	exists := existsIn(t, repo)
 	var unknown []string
 	for _, file := range filesOf(t, repo, ".go", ".js", ".html", ".yml", ".yaml", ".service") {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
-		for _, page := range pageName.FindAllString(read(t, repo, file), -1) {
+		for _, page := range pagesNamedIn(read(t, repo, file)) {
 			name, anchor, _ := strings.Cut(page, "#")
-			if !exists(t, repo, name, anchor) {
+			if !exists(name, anchor) {
 				unknown = append(unknown, file+": "+page)
 			}
 		}
 	}
 	return unknown
+}
+
+func pagesNamedIn(text string) (pages []string) {
+	for line := range strings.Lines(text) {
+		if strings.Contains(line, "docs/") { // the expression is too slow for all lines of the repository
+			pages = append(pages, pageName.FindAllString(line, -1)...)
+		}
+	}
+	return pages
 }
 
 // filesOf lists the files with one of the suffixes, outside of test data, build output and hidden directories.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cmd/app"
 	"github.com/pacelinehq/paceline/internal/testing/manual"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const repository = "../../.."
@@ -59,6 +60,7 @@ func stalePages(t *testing.T, repo fs.FS, pages map[string]string) []string {
 
 // Each change of the code makes its page stale, or fails generation until the template explains it.
 func TestPlantedChanges(t *testing.T) {
+	tier.Require(t, tier.CI)
 	repo := os.DirFS(repository)
 	current, err := manual.Generate(repo, app.CommandTree())
 	must(t, err)
