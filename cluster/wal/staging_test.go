@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -281,9 +282,11 @@ func TestRetiredLogHasNoSuccessor(t *testing.T) {
 func TestInstallKeepsTheLogBesideALinkOrMountPoint(t *testing.T) {
 	s := flipped(t)
 	link := wal.Directory(filepath.Join(t.TempDir(), "store"))
-	if err := os.Symlink(s.save().Path(), link.Path()); err != nil {
+	err := os.Symlink(s.save().Path(), link.Path())
+	if errors.Is(err, fs.ErrPermission) {
 		t.Skip(err)
 	}
+	must(t, err)
 
 	for _, d := range []wal.Directory{link, s.save()} {
 		correct(t, d, 1)

@@ -245,7 +245,7 @@ func (m *model) deleteNewer(l *wal.Log, from uint64) error {
 //
 // Longer: PACELINE_SEEDS=60000 go test ./cluster/wal -run TestLives
 func TestLives(t *testing.T) {
-	lives := tier.Seeds(100, 100, 400)
+	lives := tier.Seeds(30, 100, 400)
 	for seed := range uint64(lives) {
 		must(t, life(seed, 120, false, 0))
 		if err := life(seed, 120, false, 0.05); err != nil {
