@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // smallLimit has a reserve of 4.
@@ -92,6 +93,7 @@ func TestOneTokenCannotTakeAllWaits(t *testing.T) {
 }
 
 func TestOneTokenCannotTakeAllConnections(t *testing.T) {
+	tier.Require(t, tier.CI)
 	asOperator := "Authorization: Bearer " + operatorToken
 	for name, hold := range map[string]func(a *api, l *line){
 		"waits":   func(a *api, l *line) { l.ask("GET", waitsFor(a, "/v1/groups"), asOperator) },

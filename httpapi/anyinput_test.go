@@ -25,8 +25,6 @@ import (
 var firstSeed = flag.Int("seed", 0, "the first seed of TestAnyInput")
 
 const (
-	// drawsPerOperation is the number of requests of one seed, to which each field of the body adds drawsPerField.
-	drawsPerOperation, drawsPerField = 15, 3
 	// clientPatience is how long the client follows a stream or a blocking read, in virtual time.
 	clientPatience = 3 * time.Second
 	// statusClientGone is what a recorder sees if its client has left before the response.
@@ -39,6 +37,7 @@ var wideReads = []string{"get-status", "get-state", "list-costs", "export", "lis
 // TestAnyInput sends requests that are drawn from the document's schemas to every operation. None gets 500, nor does
 // a read of what it has stored, and every response fits the document.
 func TestAnyInput(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	c := readContract(t, newAPI(t))
 	var sent, accepted int
@@ -102,11 +101,13 @@ func (run *inputRun) all() error {
 	return nil
 }
 
+// draws returns the number of random requests of one seed, to which each field of the body adds.
 func (run *inputRun) draws() int {
+	perOperation, perField := tier.Pick(6, 6, 15), tier.Pick(1, 1, 3)
 	if body, hasBody := run.op.RequestBody.Content[run.media]; hasBody {
-		return drawsPerOperation + drawsPerField*countFields(body.Schema)
+		return perOperation + perField*countFields(body.Schema)
 	}
-	return drawsPerOperation
+	return perOperation
 }
 
 func countFields(s *schema) (n int) {
@@ -177,6 +178,7 @@ func checkResponse(c *contract, op documented, w *httptest.ResponseRecorder) err
 var allRoutes = httpapi.Routes()
 
 func TestAnyInputFindsAPlanted500(t *testing.T) {
+	tier.Require(t, tier.CI)
 	c := readContract(t, newAPI(t))
 	synctest.Test(t, func(t *testing.T) {
 		run := inputRun{fixture: newFixture(t, "scale-group"), contract: c, op: operationOf(t, "scale-group"), random: rand.New(rand.NewPCG(1, 1))}

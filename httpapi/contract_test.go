@@ -20,6 +20,7 @@ import (
 
 // TestContract holds every operation to the conventions of docs/reference/api.md.
 func TestContract(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for _, op := range httpapi.Contracts() {
 		t.Run(op.ID, func(t *testing.T) {
@@ -31,6 +32,7 @@ func TestContract(t *testing.T) {
 }
 
 func TestContractFindsPlantedFaults(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, fault := range httpapi.PlantedFaults {
 		t.Run(fault.Name, func(t *testing.T) {
 			findings := checkContract(t, fault.Operation, fault)

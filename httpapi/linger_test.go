@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // Many clients write their whole body before they read. A pipe holds nothing, so such a client fails unless the
@@ -108,18 +109,33 @@ func TestARefusedUploadIsNotAskedForAndDelaysNoShutdown(t *testing.T) {
 	})
 }
 
-// uploadThenRead sends 24 MiB in chunks over a socket, which cannot hold them, and only then reads the response.
+// socketBuffer keeps the kernel from holding an upload that the server does not read.
+const socketBuffer = 128 << 10
+
+// smallBuffers gives each connection a receive buffer of socketBuffer.
+type smallBuffers struct{ *net.TCPListener }
+
+func (l smallBuffers) Accept() (net.Conn, error) {
+	conn, err := l.AcceptTCP()
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.SetReadBuffer(socketBuffer)
+}
+
+// uploadThenRead sends 10 MiB in chunks, which is more than any JSON body may have, and only then reads the response.
 func uploadThenRead(t *testing.T, addr, method, path string, headers ...string) int {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	must(t, err)
 	defer conn.Close()
+	must(t, conn.(*net.TCPConn).SetWriteBuffer(socketBuffer))
 	must(t, conn.SetDeadline(time.Now().Add(patience)))
 
 	l := &line{t, conn, bufio.NewReader(conn)}
 	l.ask(method, path, append(headers, "Transfer-Encoding: chunked")...)
 	chunk := fmt.Appendf(nil, "%x\r\n%s\r\n", 1<<20, make([]byte, 1<<20))
-	for range 24 {
+	for range 10 {
 		_, err := conn.Write(chunk)
 		must(t, err)
 	}
@@ -130,9 +146,10 @@ func uploadThenRead(t *testing.T, addr, method, path string, headers ...string) 
 }
 
 func TestEveryRouteRespondsToALargeUpload(t *testing.T) {
+	tier.Require(t, tier.CI)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	serveOn(t, newAPI(t, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) }), l)
+	serveOn(t, newAPI(t, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) }), smallBuffers{l.(*net.TCPListener)})
 	addr := l.Addr().String()
 
 	for _, r := range httpapi.Routes() {

@@ -184,6 +184,7 @@ func jsonText(v any) string {
 // TestOlderClientsKeepEveryNewerField omits each field alone as a client of the level below it, and
 // then all that each release does not know. No way of writing may change the resource.
 func TestOlderClientsKeepEveryNewerField(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	a := newWithSamples(t)
 	for _, s := range resourceSamples {

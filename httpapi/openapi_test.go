@@ -131,6 +131,7 @@ func closeSchemas(t *testing.T, doc any) {
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	a := newAPI(t, withHistory(t), func(c *httpapi.Config) {
 		c.Fleet, c.Notifiers = fakeFleet{}, anyURL{}

@@ -255,6 +255,7 @@ func (f *fixture) tryQuery(name string, value any) *httptest.ResponseRecorder {
 
 // Each bound, pattern and list of words in the document is where the API begins to refuse, and each default is accepted.
 func TestDeclaredRulesAreEnforced(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	seen := map[string]bool{}
 	for name := range documentedSchemas() {
