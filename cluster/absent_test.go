@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // hasty makes nodes look for absent members often, and remove them at once.
@@ -34,7 +35,10 @@ func grown(t *testing.T, size int, opts ...option) *fleet {
 }
 
 // Of two nodes that stop, the first is removed and stays missing. The second is the third voter, and stays.
-func TestGrownClusterKeepsThreeVoters(t *testing.T) { virtual(t, testGrownClusterKeepsThreeVoters) }
+func TestGrownClusterKeepsThreeVoters(t *testing.T) {
+	tier.Require(t, tier.CI)
+	virtual(t, testGrownClusterKeepsThreeVoters)
+}
 
 func testGrownClusterKeepsThreeVoters(t *testing.T) {
 	f := grown(t, 4, closed, hasty)
@@ -65,6 +69,7 @@ func testGrownClusterKeepsThreeVoters(t *testing.T) {
 
 // A first node restarts on an empty disk, without join peers.
 func TestSecondClusterIsReported(t *testing.T) {
+	tier.Require(t, tier.CI)
 	ownKey := func(c *cluster.Config) {
 		closed(c)
 		c.Keys.Secret = peer.NewSecret()

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // openBolt opens a Raft store as a node does, but for the syncs.
@@ -80,6 +81,7 @@ func readsAll(path string) (err error) {
 // Either that is found, or bbolt works with the file as before. A panic of
 // bbolt's own goroutines would end the test.
 func TestDamagedPagesAreFound(t *testing.T) {
+	tier.Require(t, tier.CI)
 	sound := boltStore(t)
 	page := os.Getpagesize()
 	path := filepath.Join(t.TempDir(), "raft.db")

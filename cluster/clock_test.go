@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
@@ -267,6 +268,7 @@ func testTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
 // The founder's clock is two hours ahead. Every node must know calendar time, also under another leader, and the offset must end
 // with the repair of clocks that were wrong.
 func TestOffsetIsRecorded(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		var shift atomic.Int64
 		shift.Store(int64(2 * time.Hour))

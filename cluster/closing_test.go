@@ -7,11 +7,15 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestClosingWhileServing gives the nodes of an open cluster a key, one after the other, while
 // clients write. With the last one the cluster closes.
-func TestClosingWhileServing(t *testing.T) { virtual(t, testClosingWhileServing) }
+func TestClosingWhileServing(t *testing.T) {
+	tier.Require(t, tier.CI)
+	virtual(t, testClosingWhileServing)
+}
 
 func testClosingWhileServing(t *testing.T) {
 	f := running(t, 3)

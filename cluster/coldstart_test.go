@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // copyDisk restarts a node, and copies its directory meanwhile. The result puts that copy back.
@@ -57,6 +58,7 @@ func revertedFleetAfter(t *testing.T, writes int, change func(f *fleet, good *no
 func putLater(f *fleet, good *node) { mustPut(f.t, good.Cluster, "later") }
 
 func TestNewestLogWinsAColdStart(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, omit := range map[string]safeguard.Set{"with the wait": 0, "without it": safeguard.ColdStartWait} {
 		runVirtual(t, name, func(t *testing.T) {
 			f, good, reverted, away := revertedFleet(t, putLater, func(c *cluster.Config) { c.Omit = omit })
@@ -101,6 +103,7 @@ func (s *slowSnapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func TestColdStartWaitsForAVoterThatIsStarting(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		f, good, _, away := revertedFleet(t, putLater)
 		good.cfg.Storage = slowStorage{cluster.NewDirStorage(good.cfg.DataDir, "", good.cfg.Logger)}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // writers write distinct templates through the running nodes until stopped.
@@ -97,6 +98,7 @@ func (f *fleet) other(followers []*node) *node {
 }
 
 func TestLeaderEndsUnderLoad(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for how, end := range map[string]func(*fleet, *node){"killed": (*fleet).kill, "stopped": (*fleet).stop} {
 		t.Run(how, func(t *testing.T) {
 			f := running(t, 3)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // lateVoter describes two histories. The late voter's has the higher term, and so wins a cold start against the other two voters.
@@ -21,6 +22,7 @@ type lateVoter struct {
 // fleet returns the three stopped voters. The templates of the late voter begin with "lost", and those of the others with "new".
 func (h lateVoter) fleet(t *testing.T, opts ...option) (f *fleet, late *node, losers []*node) {
 	t.Helper()
+	tier.Require(t, tier.CI)
 	f, late, reverted, away := revertedFleetAfter(t, h.common, func(f *fleet, good *node) {
 		f.changeLeaders(4)
 		putMany(t, good.Cluster, "lost", h.late)
@@ -199,6 +201,7 @@ func TestLateVoterDiesAfterALoserHasDiscardedItsLog(t *testing.T) {
 
 // The loser has given up its vote, so the two others cannot elect a leader.
 func TestAdmittedLoserNamesTheDeadWinner(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		f, loser, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
 			putMany(t, good.Cluster, "lost", 60) // its snapshot has them, so it must start anew
@@ -225,6 +228,7 @@ func TestAdmittedLoserNamesTheDeadWinner(t *testing.T) {
 }
 
 func TestDiscardedLogStillCountsInElections(t *testing.T) {
+	tier.Require(t, tier.CI)
 	eachStore(t, func(t *testing.T, store option) {
 		f, late, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
 			f.changeLeaders(4)
@@ -265,6 +269,7 @@ func TestDiscardedLogStillCountsInElections(t *testing.T) {
 
 // One loser stays down, so nobody can admit the other. It must hold the leader's whole history all the same.
 func TestWritesAfterAForkSurviveTheLeader(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, history := range map[string]lateVoter{
 		"the loser's snapshot is beyond the leader's log": {late: 2, others: 90},
 		"the leader's log is beyond the loser's snapshot": {late: 60, others: 25},

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // losses collects what the nodes of a fleet save.
@@ -118,6 +119,7 @@ func shortLog(c *cluster.Config) {
 }
 
 func TestLateVoterSavesWhatItGivesUp(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		// The elections and the writes in the history that is lost, and the writes in the other one.
 		elections, lost, kept int
@@ -196,6 +198,7 @@ func TestLostLastEntryIsSavedAsUncertain(t *testing.T) {
 func putTwo(f *fleet, good *node) { putMany(f.t, good.Cluster, "lost", 2) }
 
 func TestNothingIsGivenUpUntilItIsSaved(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		var saved losses
 		f, good, reverted, away := revertedFleet(t, putTwo, saved.option)
@@ -215,6 +218,7 @@ func TestNothingIsGivenUpUntilItIsSaved(t *testing.T) {
 }
 
 func TestLeaderThatCannotCompare(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		elections, lost, kept int
 		opts                  []option
@@ -296,6 +300,7 @@ func TestOrdinaryFaultsLoseNothing(t *testing.T) {
 
 // The late voter wins a failover, and Raft takes its entries for those of the other history, which has used the same term.
 func TestCurrentNodeComparesItselfWithARestartedLeader(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		var saved losses
 		f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
@@ -322,6 +327,7 @@ func TestCurrentNodeComparesItselfWithARestartedLeader(t *testing.T) {
 
 // Releases up to 0.7.0 appended a leader's entries to a state with lost changes. Its last entry then proves nothing.
 func TestKeptForkIsCompared(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
 			f.changeLeaders(1)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func TestVotersDecideWhichDigestIsCorrect(t *testing.T) {
@@ -36,6 +37,7 @@ func TestVotersDecideWhichDigestIsCorrect(t *testing.T) {
 
 // There are enough non-voters for a comparison that asks no voter.
 func TestNonVotersDoNotOutvoteTheVoters(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		f := running(t, 3)
 		var nonVoters []*node

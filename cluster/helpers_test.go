@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,6 +24,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // the parallel tests mostly wait, so they need not be as few as the cores
+	debug.SetGCPercent(400)            // the tests make much garbage beside a small heap
 
 	// memberlist's probe under way outlives its Shutdown by up to a probe's time.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe"),

@@ -21,12 +21,14 @@ import (
 
 // TestCommittedEntriesMatch takes real nodes through partitions, snapshots, elections and crashes.
 func TestCommittedEntriesMatch(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for seed := range uint64(tier.Seeds(2, 4, 500)) {
 		runVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) { must(t, newHistory(t, seed, 0).run()) })
 	}
 }
 
 func TestHistoriesFindPlantedBugs(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, omitted := range map[string]safeguard.Set{"no floor": safeguard.LogFloor, "no bound of commits": safeguard.BoundCommit} {
 		t.Run(name, func(t *testing.T) {
 			var err error

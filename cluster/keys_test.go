@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // private founds clusters whose key is in no file, so that machines need an invitation.
@@ -32,7 +33,10 @@ func (f *fleet) enrolled(n *node, count int) {
 
 // A removed machine that kept all its files does not get in again, and those that were
 // away while the key was renewed come back by themselves.
-func TestRemovedStayOut(t *testing.T) { virtual(t, testRemovedStayOut) }
+func TestRemovedStayOut(t *testing.T) {
+	tier.Require(t, tier.CI)
+	virtual(t, testRemovedStayOut)
+}
 
 func testRemovedStayOut(t *testing.T) {
 	f := running(t, 4, private)

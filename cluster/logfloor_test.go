@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/safeguard"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // replacedTail is a fleet whose former leader is down with uncommitted entries, which the others' snapshots have replaced.
@@ -65,6 +66,7 @@ func (f replacedTail) wantWholeState() {
 }
 
 func TestALeaderSendsNoEntryThatItsSnapshotHasReplaced(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, overhang := range map[string]int{"before": -1, "at": 0, "after": 20} {
 		t.Run("the tail ends "+name+" the snapshot", func(t *testing.T) {
 			eachStore(t, func(t *testing.T, store option) {
@@ -82,6 +84,7 @@ func TestALeaderSendsNoEntryThatItsSnapshotHasReplaced(t *testing.T) {
 }
 
 func TestACrashAfterAnInstalledSnapshotRevivesNoEntry(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, overhang := range map[string]int{"at": 0, "after": 20} {
 		t.Run("the tail ends "+name+" the snapshot", func(t *testing.T) {
 			eachStore(t, func(t *testing.T, store option) {
@@ -99,6 +102,7 @@ func TestACrashAfterAnInstalledSnapshotRevivesNoEntry(t *testing.T) {
 
 // Release 0.8.0 has appended to the replaced entries. After a later snapshot, the log no longer shows that.
 func TestALogThatAnOlderReleaseHasContinuedSendsNoReplacedEntry(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, hasLaterSnapshot := range []bool{false, true} {
 		t.Run(fmt.Sprint("later snapshot ", hasLaterSnapshot), func(t *testing.T) {
 			eachStore(t, func(t *testing.T, store option) {

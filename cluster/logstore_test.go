@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestLogStoreServes lets a cluster crash as a whole, and brings a follower
@@ -107,6 +108,7 @@ func testDamagedLogIsNotConverted(t *testing.T) {
 // TestLogStoreIsConverted moves the log of a node from boltdb to wal, also after a
 // conversion that a crash has cut off, and goes on without naming a store.
 func TestLogStoreIsConverted(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	f := running(t, 1, inBolt)
 	n := f.nodes[0]

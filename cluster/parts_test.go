@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 type world = cluster.World
@@ -353,6 +354,7 @@ func TestOnlyAConfirmedNodeLeaves(t *testing.T) {
 }
 
 func TestHealingEndsNoWaitTooEarly(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	waitIndex, haltAndHeal := cluster.EmptyReplica()
 	ended, cancel := context.WithCancel(t.Context())

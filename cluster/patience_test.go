@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func TestPatienceWithLateLeaders(t *testing.T) {
@@ -134,6 +135,7 @@ func TestTimersFollowRoleAndSize(t *testing.T) {
 // TestALeaderThatGaveUpStandsAgain holds back all answers to the leader until it
 // gives up. The timers of all nodes are too long to elect anybody in this test.
 func TestALeaderThatGaveUpStandsAgain(t *testing.T) {
+	tier.Require(t, tier.CI)
 	nets := map[string]*cluster.LateNetwork{}
 	f := running(t, 3, func(c *cluster.Config) {
 		nets[c.Name] = cluster.NewLateNetwork()

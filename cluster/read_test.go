@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func TestStrongReadsSeeAcknowledgedWrites(t *testing.T) {
@@ -168,6 +169,7 @@ func timesUpTo(t *testing.T, c *cluster.Cluster, last uint64) map[uint64]time.Ti
 }
 
 func TestWatchReplaysAndLags(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := running(t, 1)
 	n := f.nodes[0]
 	first := mustPut(t, n.Cluster, "first")

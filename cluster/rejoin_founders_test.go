@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // cappedStorage has a log that accepts only a leader's first full append, until it is lifted.
@@ -38,6 +39,7 @@ func (l cappedLog) StoreLogs(logs []*raft.Log) error {
 
 // The log begins with a configuration in which some founders are a majority. The other voters stop while those replay it.
 func TestRejoiningFoundersElectNoLeader(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		founders, voters, rejoining int
 		isAdmitted                  bool

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // restarts waits until a node has asked to be started again, and does it.
@@ -87,10 +88,15 @@ func (f *fleet) hasAsked(n *node) error {
 	return nil
 }
 
-// eachStore runs a test in virtual time, with each store of the Raft log.
+// eachStore runs a test in virtual time, with each store of the Raft log. The quick tier leaves out boltdb.
 func eachStore(t *testing.T, run func(t *testing.T, store option)) {
 	for _, name := range []string{cluster.LogStoreBolt, cluster.LogStoreWAL} {
-		runVirtual(t, name, func(t *testing.T) { run(t, func(c *cluster.Config) { c.LogStore = name }) })
+		runVirtual(t, name, func(t *testing.T) {
+			if name == cluster.LogStoreBolt {
+				tier.Require(t, tier.CI)
+			}
+			run(t, func(c *cluster.Config) { c.LogStore = name })
+		})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // Clients repeat a transfer that has failed, and the second one is what blocks Raft.
@@ -66,6 +67,7 @@ func testTransferAvoidsNodeThatCannotAppend(t *testing.T) {
 }
 
 func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	f := running(t, 3)
 	stopped := f.followers()[0]

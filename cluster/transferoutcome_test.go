@@ -70,11 +70,12 @@ func TestTransferSucceedsOnlyIfItsTargetLeads(t *testing.T) {
 
 // Each transfer waits for a steady term, so several clusters share the 500 of the nightly run.
 func TestTransfersUnderWritesEndAtTheirTarget(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	var clusters sync.WaitGroup
 	for n := range tier.Pick(1, 1, 5) {
 		clusters.Go(func() {
-			t.Run(fmt.Sprint(n), func(t *testing.T) { transferUnderWrites(t, tier.Pick(2, 4, 100)) })
+			t.Run(fmt.Sprint(n), func(t *testing.T) { transferUnderWrites(t, tier.Pick(4, 4, 100)) })
 		})
 	}
 	clusters.Wait()

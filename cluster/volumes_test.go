@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // volumeOn returns commands of which the last one places the volume db/data on a node.
@@ -20,6 +21,7 @@ func volumeOn(node string, term uint64) []fsm.Command {
 }
 
 func TestNodeWithAVolumeStaysAMember(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	f := running(t, 3)
 	leader, holder := f.leader(), f.followers()[0]

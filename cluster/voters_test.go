@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // ailingDisk is a node's directory that can become full or slow.
@@ -146,6 +147,7 @@ type cast struct {
 
 // Each path has the fewest sick voters with which it could lose the quorum, or as many as the cluster can bear.
 func TestNoPathGivesAwayTheQuorum(t *testing.T) {
+	tier.Require(t, tier.CI)
 	paths := map[string]struct {
 		voters, sick int
 		except       string // a sickness that would stop the writes by itself
@@ -305,6 +307,7 @@ func TestSickNodeGetsNoVote(t *testing.T) {
 }
 
 func TestEveryNodeCountsAVoterThatLacksEntriesAsSick(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, role := range []string{"follower", "replaced leader"} {
 		runVirtual(t, role, func(t *testing.T) {
 			w := newWard(t, 3)
@@ -462,6 +465,7 @@ func (l *logLines) count(text string) (n int) {
 }
 
 func TestLeaderLogsOnceWhyADeadVoterStays(t *testing.T) {
+	tier.Require(t, tier.CI)
 	virtual(t, func(t *testing.T) {
 		var log logLines
 		w := newWard(t, 5, func(c *cluster.Config) {
