@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/backup"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -89,6 +90,7 @@ func (b *bank) checkBackup(file *bytes.Buffer) {
 }
 
 func TestBackupHasEachMessageOnce(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tests := map[string]func(b *bank) hook{
 		"nothing fails": func(*bank) hook { return func(string, string) {} },
 		"a hold lapses": func(b *bank) hook {
@@ -139,6 +141,7 @@ func TestBackupHasEachMessageOnce(t *testing.T) {
 }
 
 func TestBackupPausesMessagesButNoClient(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inBank(t, fsm.Keyspace{Shards: 16}, func(b *bank) {
 		defer b.keepPaying()()
 		creditsIn := func(d time.Duration) int64 {
@@ -207,10 +210,13 @@ func (b *bank) overtakingDisk() (overtake func()) {
 	b.runTurns("n2")
 
 	return func() {
-		defer b.keepPaying()()
 		_, frozenAt := disk.Bounds()
 		for range 20 {
-			b.pass(2 * time.Second)
+			stop := b.keepPaying()
+			b.pass(500 * time.Millisecond)
+			stop()
+			b.pass(1500 * time.Millisecond)
+
 			disk.FreeBytes.Store(pressed)
 			b.pass(time.Second)
 			disk.FreeBytes.Store(ample)
@@ -223,6 +229,7 @@ func (b *bank) overtakingDisk() (overtake func()) {
 }
 
 func TestOvertakenBackupBeginsAgain(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, overtakings := range map[string]int{"once": 1, "every time": 5} {
 		t.Run(name, func(t *testing.T) {
 			inBank(t, fsm.Keyspace{Shards: 3, Replicas: 1}, func(b *bank) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const branchData = "branch-data"
@@ -72,6 +73,7 @@ func nth(n int64, method string, act func()) hook {
 }
 
 func TestBackupHasEachMessageBetweenGroupsOnce(t *testing.T) {
+	tier.Require(t, tier.CI)
 	both := []string{"bank", "branch"}
 	tests := map[string]struct {
 		senders []string
@@ -156,6 +158,7 @@ func TestRestoringADeletedSenderAloneNeedsForce(t *testing.T) {
 }
 
 func TestAGroupThatCannotBeSavedDoesNotSeparateItsSenders(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withBranch(t, []string{"bank", "branch"}, func(b *bank) {
 		b.putReceiver("audit", fsm.Keyspace{Shards: 3, Replicas: 1}, "bank")
 		b.pass(5 * time.Second)

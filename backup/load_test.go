@@ -260,6 +260,7 @@ var faults = map[string]func(w *world, since int, do func() error) error{
 }
 
 func TestARestoreInterruptedAtEachStep(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for name, fault := range faults {
 		for _, test := range []struct {
