@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -40,7 +41,11 @@ func TestReleaseLogs(t *testing.T) {
 	}
 
 	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".jsonl.gz"), func(t *testing.T) {
+		name := strings.TrimSuffix(filepath.Base(file), ".jsonl.gz")
+		t.Run(name, func(t *testing.T) {
+			if name != release.Latest().Name() {
+				tier.Require(t, tier.CI)
+			}
 			t.Parallel()
 			replayRecording(t, readRecording(t, file))
 		})

@@ -16,7 +16,7 @@ func TestSkippedScansChangeNothing(t *testing.T) {
 	var seen fsm.ScanComparison
 	defer fsm.CompareWithPlainScans(&seen)()
 
-	for seed := range uint64(12) {
+	for seed := range uint64(tier.Seeds(4, 12, 12)) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		m := fsm.NewMachine()
 		applyNext(t, m, fsm.InitCluster{ID: "01C"})
