@@ -26,6 +26,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // destroyingVerbs must name the cluster under every noun, whatever they send first.
@@ -47,6 +48,7 @@ func leaves(c *cobra.Command) (list []*cobra.Command) {
 
 // Each command runs after a login to a node that refuses everything.
 func TestCommandsThatChangeDataNameTheirCluster(t *testing.T) {
+	tier.Require(t, tier.CI)
 	var hasRead, hasWritten atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasRead.Store(true)

@@ -174,7 +174,7 @@ func TestEveryFormOfAFleetIsTheSame(t *testing.T) {
 		t.Fatal(out)
 	}
 
-	for seed := range uint64(150) {
+	for seed := range uint64(tier.Seeds(20, 150, 150)) {
 		random := rand.New(rand.NewPCG(seed, 36))
 		text := saveFleet(random, sampleFleet())
 		forms := textfiletest.Forms(text)

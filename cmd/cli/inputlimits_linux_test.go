@@ -26,6 +26,7 @@ func numbered(n int, format string) string {
 
 // Each input is refused by a process that the kernel would end after 5 s of CPU, or above 400 MB of data.
 func TestFleetLimitsUnderCaps(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	t.Parallel()
 	caps := "ulimit -d 400000 && ulimit -t 5"

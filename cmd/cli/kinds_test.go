@@ -41,6 +41,7 @@ var kindColumns = map[string]func(*kindWorld, kindtest.Sample){
 
 // TestEveryKindConforms also fails for an exception that is no longer needed.
 func TestEveryKindConforms(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for _, s := range kindtest.Samples() {
 		for column, reason := range s.Except {

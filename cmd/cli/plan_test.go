@@ -64,7 +64,7 @@ func TestRandomDirectories(t *testing.T) {
 		defer server.Close()
 		run := func(args ...string) string {
 			var out strings.Builder
-			root := cli.New(cli.Options{Out: &out, Err: &out, Env: func(string) string { return "" }})
+			root := cli.New(cli.Options{Out: &out, Err: &out, Env: func(string) string { return "" }, Args: args})
 			if code := cli.Run(context.Background(), root, append(args, "-e", server.URL)); code != exit.OK && code != exit.Differs {
 				t.Fatalf("%v: exit code %d\n%s", args, code, &out)
 			}

@@ -69,6 +69,7 @@ var verbs = []string{"list", "get", "show", "create", "update", "delete"}
 
 // TestEveryCommandIsRegular runs each command with -o json, and then walks the command tree.
 func TestEveryCommandIsRegular(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	dir, err := filepath.Abs("testdata/regular") // the working directory changes
 	if err != nil {

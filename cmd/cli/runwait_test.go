@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // servePendingRun serves a run that is pending for two looks and then canceled, in a group with a volume.
@@ -33,6 +34,7 @@ func servePendingRun(t *testing.T, volume client.Volume) string {
 }
 
 func TestRunSaysWhatItWaitsFor(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for want, volume := range map[string]client.Volume{
 		"waiting: volume db/data is on node n1, which is down\n": {Attached: true, NodeDown: true},
 		"waiting: volume db/data is moving to node n2\n":         {Attached: true, Move: &fsm.VolumeMove{To: "n2", Phase: fsm.MoveWaiting}},

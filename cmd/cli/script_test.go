@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,7 +32,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("rapid.checks", tier.Pick("5", "5", "100")) // of TestRandomDirectories
+	_ = flag.Set("rapid.checks", tier.Pick("1", "5", "100")) // of TestRandomDirectories
 	_ = flag.Set("test.parallel", "4")                       // a script that waits must not keep the others from running
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
@@ -49,18 +50,37 @@ const tokens = "viewer:viewer-token-0001\noperator:operator-token-01\ndeployer:d
 // TestScripts runs the commands against the real API over a real state machine.
 // A script changes the cluster behind the API's back with the commands below.
 // It says "exec paceline" only where it needs a process (input, signals, the
-// background, a long wait): with the race detector, starting one costs more than the command.
+// background, a long wait): starting one costs more than the command.
 func TestScripts(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
+	testscript.Run(t, testscript.Params{
+		Files:               scriptsOfTier(t),
+		RequireExplicitExec: true,
+		Setup:               func(e *testscript.Env) error { return setup(e, func(*httpapi.Config) {}) },
+		Cmds:                scriptCommands(),
+	})
+}
+
+// scriptsOfTier returns the paths of the scripts. The quick tier leaves out those that start a process.
+func scriptsOfTier(t *testing.T) []string {
 	dir, err := filepath.Abs("testdata") // the working directory changes
 	if err != nil {
 		t.Fatal(err)
 	}
-	testscript.Run(t, testscript.Params{
-		Dir:                 dir,
-		RequireExplicitExec: true,
-		Setup:               func(e *testscript.Env) error { return setup(e, func(*httpapi.Config) {}) },
-		Cmds:                scriptCommands(),
+	files, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("%s has no scripts: %v", dir, err)
+	}
+	if tier.Includes(tier.CI) {
+		return files
+	}
+
+	return slices.DeleteFunc(files, func(file string) bool {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Contains(string(text), "exec paceline")
 	})
 }
 
