@@ -11,6 +11,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -70,6 +71,7 @@ func TestIdleConnectionYieldsToANewOne(t *testing.T) {
 
 // Whatever a crowd waits for, it is cut off for links. That frees all that it has held, and no instance is blamed.
 func TestLinksDisplaceACrowd(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const head = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 30000\r\n\r\n"
 	swallows := func(c *rawConn) { _, _ = io.Copy(io.Discard, c.r) }
 	begins := func(response string) func(*rawConn) {

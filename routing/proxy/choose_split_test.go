@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -59,6 +60,7 @@ func sums(s canary.Side) (n [3]uint64) {
 }
 
 func TestSplitShares(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, f := range map[string]*fleet{
 		"requests":             newFleet(t, fsm.Service{}),
 		"sessions":             newSessionFleet(t, fsm.Service{Stickiness: sticky}),
@@ -119,6 +121,7 @@ func TestSplitFullCanary(t *testing.T) {
 }
 
 func TestSplitAffinity(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, s := range map[string]fsm.Service{
 		"session": {Stickiness: fsm.Stickiness{Strategy: fsm.StickyHash}},
 		"key":     {Balancer: fsm.Balancer{Policy: fsm.BalanceHash, HashOn: "cookie:paceline"}},
@@ -182,6 +185,7 @@ func TestSplitTCP(t *testing.T) {
 }
 
 func TestTallyCountsAttempts(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		do   func(*rawConn)
 		want [3]uint64

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -73,6 +74,9 @@ func TestRefusedBodyIsSentAgain(t *testing.T) {
 		body := randomBody(size)
 		for _, way := range []string{"length", "chunked", "length from h2", "chunked from h2", "chunked to h2c", "chunked from h2 to h2c", "buffered"} {
 			t.Run(fmt.Sprint(size, " ", way), func(t *testing.T) {
+				if size > 1<<20 {
+					tier.Require(t, tier.CI)
+				}
 				s, tr, from := byRoom(), &http.Transport{}, io.Reader(bytes.NewReader(body))
 				s.BufferRequests = way == "buffered"
 				if strings.Contains(way, "chunked") {
@@ -143,6 +147,7 @@ func TestWaitThatEndsWithinABodyClosesItsConnection(t *testing.T) {
 }
 
 func TestBodyWithoutACopyPassesUnlessItIsRefused(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const limit = 16 << 20
 	fullDisk := withConfig(func(c *proxy.Config) { c.Buffers.FreeBytes = func() (int64, error) { return 0, nil } })
 	for name, c := range map[string]struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // An answer that is none, and what the client sees of it.
@@ -314,6 +315,7 @@ func TestPanic(t *testing.T) {
 
 // An instance is not charged with the time that another has taken.
 func TestLatencyIsTheInstancesOwn(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newFleet(t, fsm.Service{
 		Balancer: fsm.Balancer{Policy: fsm.BalanceRoundRobin},
 		Retry:    fsm.Retry{PerTryTimeout: fsm.Duration(300 * time.Millisecond), BudgetPercent: 100},

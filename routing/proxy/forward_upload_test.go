@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -144,6 +145,7 @@ func TestInterruptedBody(t *testing.T) {
 
 // An instance never gets the end of a body that its client has not sent.
 func TestClientVanishesInItsBody(t *testing.T) {
+	tier.Require(t, tier.CI)
 	large := strings.Repeat("x", 30_000)
 	for _, tt := range []struct{ name, request string }{
 		{"kept", "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100\r\n\r\nabc"},
@@ -175,6 +177,7 @@ func TestClientVanishesInItsBody(t *testing.T) {
 // A body that is not valid or too large is the client's fault, and is answered
 // as such although the instance has a part of it.
 func TestBodyIsRefused(t *testing.T) {
+	tier.Require(t, tier.CI)
 	mega := strings.Repeat("x", 1<<20)
 	for _, tt := range []struct {
 		name, head string
@@ -221,6 +224,7 @@ func TestBodyIsRefused(t *testing.T) {
 
 // The wait for an answer begins when the body is with the instance.
 func TestSlowUpload(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	const wait = 2 * time.Second
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Request: fsm.Duration(wait)}})

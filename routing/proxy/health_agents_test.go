@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -86,6 +87,7 @@ func TestKilledAgentDoesNotEmptyAService(t *testing.T) {
 
 // The agent's port may be behind a firewall, so only the silence of an agent that has responded before counts.
 func TestErrorsAloneEjectNothing(t *testing.T) {
+	tier.Require(t, tier.CI)
 	var always atomic.Bool
 	always.Store(true)
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -72,6 +73,7 @@ func (f *fleet) awaitStandIn(cookie, id string) {
 }
 
 func TestOneClientsErrorsMoveNoSession(t *testing.T) {
+	tier.Require(t, tier.CI)
 	forSessionsWithState(t, func(t *testing.T, f *fleet) {
 		visitor, neighbor := f.sessionAt("a"), f.sessionAt("a")
 		f.failsAt(visitor, "a", 20)
@@ -183,6 +185,7 @@ func TestErrorOfAStickySessionGoesToItsClient(t *testing.T) {
 }
 
 func TestLongPollsEjectNoInstanceThatResponds(t *testing.T) {
+	tier.Require(t, tier.CI)
 	s := fsm.Service{Stickiness: sticky, Timeouts: fsm.Timeouts{Request: fsm.Duration(time.Second)}}
 	f := newStatefulFleet(t, s)
 	cookies := make([]string, 6)

@@ -110,6 +110,7 @@ func TestLossResetsAHalfClosedTunnel(t *testing.T) {
 }
 
 func TestLossBreaksStreamsOfEveryProtocol(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	eachProtocol(t, unhurried(h2cService()), func(t *testing.T, f *fleet, do func(string, string, io.Reader) (*http.Response, error), _ roundTripper) {
 		var chunks atomic.Int64

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -97,6 +98,7 @@ func (f *fleet) crowd(enough func() bool) {
 // nothing. Its requests are moved, but for those that may not be sent again;
 // they end when the cluster says that the instance has.
 func TestFrozenNode(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newFleet(t, fsm.Service{Retry: fsm.Retry{BudgetPercent: 1}}, quickProbes)
 	f.handler("i1", echo)
 	api := f.hung()
@@ -183,6 +185,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 // An instance that drops connections while its node answers is ejected, but no
 // more than the cap allows: it may be overrun.
 func TestOverrunInstances(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(patience)}}, quickProbes)
 	f.handler("i1", echo)
 	host := f.server(echo)
@@ -212,6 +215,7 @@ func TestSlowIsNotUnresponsive(t *testing.T) {
 
 // Instances that answer, or that no request waits for, are not probed.
 func TestNoProbeWithoutSuspicion(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	asked := f.hung()
 	f.abroad("n2", asked.addr, "i2", f.server(echo))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 var webSocketFields = []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="}
@@ -60,6 +61,7 @@ func kilobyteFrame(first string) string {
 }
 
 func TestAKilledClientLeavesNoPartOfAMessage(t *testing.T) {
+	tier.Require(t, tier.CI)
 	fragments := kilobyteFrame("\x02") + strings.Repeat(kilobyteFrame("\x00"), 24)
 	withRawSockets(t, func(t *testing.T, open func() rawSocket) {
 		for n := range 100 {

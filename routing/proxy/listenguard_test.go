@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/oldproxy"
 )
@@ -140,6 +141,7 @@ func TestARetiredProxyKeepsItsListenersUntilTheirGroupIsRestricted(t *testing.T)
 }
 
 func TestWhatEndsAResponseWithProgress(t *testing.T) {
+	tier.Require(t, tier.CI)
 	line := strings.Repeat("x", 99_999) + "\n"
 	lines := durablekeys.MaxBody/len(line) + 1
 	for name, c := range map[string]struct {

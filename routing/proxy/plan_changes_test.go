@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -79,6 +80,7 @@ func TestAPlanFromChangesIsThePlanOfAllGroups(t *testing.T) {
 
 // The maps of a plan are copied in a few large allocations. Work for each group would allocate for each.
 func TestANewServiceAllocatesNothingForOtherGroups(t *testing.T) {
+	tier.Require(t, tier.CI)
 	allocations := func(groups int) float64 {
 		c := newCluster(t)
 		create := func() {

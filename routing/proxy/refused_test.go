@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -79,6 +80,7 @@ func TestSessionOfNobodyYet(t *testing.T) {
 // The wait is bounded in time and in attempts: those that are refused again do
 // not wake one another.
 func TestRefusedIsBounded(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	const n = 20
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(time.Second)}, Retry: fsm.Retry{Attempts: 1}})

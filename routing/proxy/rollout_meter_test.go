@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -187,6 +188,7 @@ func TestBothVersionsGetNewSessions(t *testing.T) {
 
 // TestEarlierSessionsAreNoControl has sessions of the old instance that work, while every login fails on both versions.
 func TestEarlierSessionsAreNoControl(t *testing.T) {
+	tier.Require(t, tier.CI)
 	s := neverEjects()
 	s.Stickiness = sticky
 	f := newSessionFleet(t, s)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -174,6 +175,7 @@ func (v *visitor) get(lines ...string) string { return v.keep(v.site.ask(v.head(
 const asAsset = "X-Respond: Content-Type: text/css|Cache-Control: public, max-age=600"
 
 func TestASessionLastsWhileItIsUsed(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, strategy := range cookieStrategies {
 		for kind, respond := range map[string]string{"pages": "X-Page: 1", "assets": asAsset} {
 			for _, hasData := range []bool{false, strategy != fsm.StickyHash} {

@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // Instances come, drain and go while clients ask: nobody notices. An instance
 // ends when all requests are over that had begun before it left the plan.
 func TestNoRequestIsLost(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newFleet(t, fsm.Service{})
 	const clients, each = 8, 250
 	var finished [clients]atomic.Int64 // requests

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -163,6 +164,7 @@ func TestAStreamOpensNoTunnelThatCouldCarryATurn(t *testing.T) {
 }
 
 func TestATurnCarriesAnyBodyUpToItsLimit(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, s := range map[string]fsm.Service{"plain": {}, "buffered": {BufferRequests: true}, "h2c": h2cService()} {
 		t.Run(name, func(t *testing.T) {
 			f := newTurnFleet(t, s, echoesTurn)
@@ -290,6 +292,7 @@ func TestOnlyA504MayFollowATurnThatTookEffect(t *testing.T) {
 }
 
 func TestARunWithoutAReplyNamesItsCause(t *testing.T) {
+	tier.Require(t, tier.CI)
 	f := newTurnFleet(t, fsm.Service{}, func(w http.ResponseWriter, r *http.Request) {
 		switch turn, _ := io.ReadAll(r.Body); string(turn) {
 		case "crashes":

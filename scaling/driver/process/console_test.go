@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -25,6 +26,7 @@ func shellSpec(id, script string) driver.Spec {
 }
 
 func TestConsoles(t *testing.T) {
+	tier.Require(t, tier.CI)
 	drivertest.RunConsoles(t, func(t *testing.T) *drivertest.ConsoleHarness {
 		return &drivertest.ConsoleHarness{Driver: open(t, allowOnlyShell).Driver, Spec: shellSpec}
 	})

@@ -93,6 +93,7 @@ func TestReopeningStderrKeepsTheLog(t *testing.T) {
 }
 
 func TestABurstOf30MBIsKeptWhole(t *testing.T) {
+	tier.Require(t, tier.CI)
 	n := open(t, func(c *process.Config) { c.LogEvery = 50 * time.Millisecond }) // periodic rotation must not interfere
 	n.run(t, sample("a", "burst", "150000"))
 	n.wait(t, "a")

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -280,6 +281,7 @@ func (n *node) output(t *testing.T, id, text string) string {
 }
 
 func TestConformance(t *testing.T) {
+	tier.Require(t, tier.CI)
 	t.Run("own user", func(t *testing.T) { conform(t, func(*process.Config) {}) })
 	t.Run("another user", func(t *testing.T) {
 		needRoot(t)

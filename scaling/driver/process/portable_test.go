@@ -35,6 +35,7 @@ func openPortable(t *testing.T, cfg process.Config) driver.Driver {
 }
 
 func TestPortableConformance(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.RequireProgram(t, "ps")
 
 	drivertest.Run(t, func(t *testing.T) *drivertest.Harness {

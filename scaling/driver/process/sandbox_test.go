@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -114,6 +115,7 @@ func accessTo(file, home string) string {
 }
 
 func TestNoAllowEntryOpensTheSandbox(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, arrange := range map[string]func(*machine){
 		"plain":                func(*machine) {},
 		"linked data":          func(m *machine) { m.move("srv/data", "mnt/data") },
