@@ -116,13 +116,13 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	if cfg.DebugAddr == "" {
 		runtime.MemProfileRate = 0 // nobody can read the samples
 	}
-	go tuneGC(ctx, func() storeLoad {
+	go TuneGC(ctx, func() StoreLoad {
 		n := p.Node()
 		if n == nil {
-			return storeLoad{}
+			return StoreLoad{}
 		}
 		inMemory, onDisk, isCopying := n.StoreLoad()
-		return storeLoad{bytes: uint64(inMemory), diskBytes: uint64(onDisk), isCopying: isCopying}
+		return StoreLoad{Bytes: uint64(inMemory), DiskBytes: uint64(onDisk), IsCopying: isCopying}
 	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {

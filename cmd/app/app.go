@@ -49,12 +49,12 @@ func Main(version string, added ...*config.AddedServer) int {
 		ctx = context.WithValue(ctx, predecessorKey{}, predecessor)
 		o.Err = io.MultiWriter(o.Err, predecessor) // so that the upgrade's command shows why this one has failed
 	}
-	return cli.Run(ctx, newRoot(o, added...), args)
+	return cli.Run(ctx, NewRoot(o, added...), args)
 }
 
-// newRoot makes the whole command tree: what needs only the API, and what runs
+// NewRoot makes the whole command tree: what needs only the API, and what runs
 // nodes.
-func newRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
+func NewRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 	root := cli.New(o)
 
 	agent, dev, demo, recovery := agentCommand(o.Version, added), devCommand(o.Version), demoCommand(), recoverCommand()

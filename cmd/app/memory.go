@@ -34,20 +34,21 @@ const (
 	collections   = "/gc/cycles/total:gc-cycles"
 )
 
-// storeLoad is what the collector's pace needs to know of a node's store.
-type storeLoad struct {
-	// bytes is what its entries take in memory, and diskBytes what they take in its log.
-	bytes, diskBytes uint64
-	isCopying        bool
+// StoreLoad is what the collector's pace needs to know of a node's store.
+type StoreLoad struct {
+	// Bytes is what its entries take in memory, and DiskBytes what they take in its log.
+	Bytes, DiskBytes uint64
+	// IsCopying means that shards are being copied to other nodes.
+	IsCopying bool
 }
 
-// tuneGC keeps the collector's pace fitting until ctx ends. A GOGC in the
+// TuneGC keeps the collector's pace fitting until ctx ends. A GOGC in the
 // environment is left alone.
 //
 // While shards are being copied to other nodes, a large heap may double, so that
 // the copies cause no extra collections. That lasts until the next one: all nodes end a move together,
 // and would otherwise collect at the same moment.
-func tuneGC(ctx context.Context, observe func() storeLoad) {
+func TuneGC(ctx context.Context, observe func() StoreLoad) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -68,13 +69,13 @@ func tuneGC(ctx context.Context, observe func() storeLoad) {
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		rates = append(rates[1:], total-before)
 		store := observe()
-		mostStored = max(mostStored, store.bytes)
+		mostStored = max(mostStored, store.Bytes)
 		work := marked(live, mostStored) // the live heap has dropped entries until the next collection
-		forValues := valuesHeadroom(live, store.diskBytes, slices.Max(rates))
-		room := max(loadHeadroom(work, slices.Max(rates)), forValues)
+		forValues := valuesHeadroom(live, store.DiskBytes, slices.Max(rates))
+		room := max(LoadHeadroom(work, slices.Max(rates)), forValues)
 
 		cycles := samples[2].Value.Uint64()
-		if store.isCopying {
+		if store.IsCopying {
 			relaxedUntil = cycles + 1
 		}
 		if cycles < relaxedUntil && wouldDelayRequests(work, total-before) {
@@ -90,7 +91,7 @@ func tuneGC(ctx context.Context, observe func() storeLoad) {
 		most, largest = max(most, room), max(largest, live)
 		hasLoadEnded := room < most/2 && most > work*gcShare/100
 		hasShrunk := largest > gcLargeHeap && live < largest/2
-		hasDropped := mostStored-store.bytes > max(gcLargeDrop, live/8)
+		hasDropped := mostStored-store.Bytes > max(gcLargeDrop, live/8)
 		isBusy := wouldDelayRequests(work, total-before) || (forValues > 0 && total-before > gcQuietRate)
 		if (hasLoadEnded || hasShrunk || hasDropped) && !isBusy {
 			debug.FreeOSMemory()
@@ -113,14 +114,14 @@ func marked(live, stored uint64) uint64 { return max(live-min(live, stored), liv
 // then stalls requests for hundreds of milliseconds, on all replicas at once when a copy ends.
 func wouldDelayRequests(live, rate uint64) bool { return live > gcLargeHeap && rate > gcQuietRate }
 
-// loadHeadroom returns by how many bytes a load may grow a live heap, given the bytes allocated
+// LoadHeadroom returns by how many bytes a load may grow a live heap, given the bytes allocated
 // in the last second.
-func loadHeadroom(live, rate uint64) uint64 {
+func LoadHeadroom(live, rate uint64) uint64 {
 	bound := gcHeadroomMax + max(live, gcCheapHeap) - gcCheapHeap
 	return min(max(gcSeconds*rate, gcHeadroomMin), bound)
 }
 
-// valuesHeadroom is [loadHeadroom] for a store whose values are mostly on its disk, and 0 for any other. Each of those
+// valuesHeadroom is [LoadHeadroom] for a store whose values are mostly on its disk, and 0 for any other. Each of those
 // large values passes through the heap several times, so a load may double that, within Go's memory limit.
 func valuesHeadroom(live, onDisk, rate uint64) uint64 {
 	return min(gcSeconds*rate, live, onDisk-min(onDisk, 2*live))

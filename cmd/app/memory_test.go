@@ -32,9 +32,7 @@ func ranInOwnProcess(t *testing.T) bool {
 	return true
 }
 
-func neverCopies() bool { return false }
-
-func storesNothing() uint64 { return 0 }
+func storesNothing() app.StoreLoad { return app.StoreLoad{} }
 
 // TestMemoryIsGivenBackAfterALoad wants one forced collection, and none while the node rests.
 func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
@@ -55,7 +53,7 @@ func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			close(loaded)
 		})
-		app.TuneGC(ctx, neverCopies, storesNothing)
+		app.TuneGC(ctx, storesNothing)
 		<-loaded
 		runtime.ReadMemStats(&after)
 	})
@@ -77,7 +75,7 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 		runtime.GC()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go app.TuneGC(ctx, neverCopies, storesNothing)
+		go app.TuneGC(ctx, storesNothing)
 		<-time.After(time.Second / 2) // in virtual time
 
 		forcedAfter := func(mibPerSecond ...int) uint32 {
@@ -115,7 +113,7 @@ func TestMemoryOfDeletedDataIsGivenBack(t *testing.T) {
 		runtime.GC()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go app.TuneGC(ctx, neverCopies, storesNothing)
+		go app.TuneGC(ctx, storesNothing)
 		<-time.After(time.Second / 2) // in virtual time
 		runtime.KeepAlive(data)
 		runtime.GC()
@@ -148,7 +146,7 @@ func TestMemoryOfADroppedKeyspaceIsGivenBack(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go app.TuneGC(ctx, neverCopies, stored.Load)
+		go app.TuneGC(ctx, func() app.StoreLoad { return app.StoreLoad{Bytes: stored.Load()} })
 		<-time.After(time.Second / 2) // in virtual time
 		runtime.KeepAlive(old)
 		stored.Store(size)
@@ -189,7 +187,7 @@ func TestALoadOnValuesOnDiskMayDoubleTheHeap(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var onDisk atomic.Uint64
-		go app.TuneGCOnDisk(ctx, onDisk.Load)
+		go app.TuneGC(ctx, func() app.StoreLoad { return app.StoreLoad{DiskBytes: onDisk.Load()} })
 		<-time.After(time.Second / 2) // in virtual time
 
 		// load returns by how much the heap may grow after some seconds, and the forced collections so far.
@@ -237,7 +235,7 @@ func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var isCopying atomic.Bool
-		go app.TuneGC(ctx, isCopying.Load, storesNothing)
+		go app.TuneGC(ctx, func() app.StoreLoad { return app.StoreLoad{IsCopying: isCopying.Load()} })
 		<-time.After(time.Second / 2) // in virtual time
 
 		expect := func(when string, wantDoubles bool) {

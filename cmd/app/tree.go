@@ -11,5 +11,5 @@ import (
 // CommandTree returns all commands of the program, for the generator of the manual. Their output
 // is discarded.
 func CommandTree() *cobra.Command {
-	return newRoot(cli.Options{Out: io.Discard, Err: io.Discard})
+	return NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
 }

@@ -20,11 +20,12 @@ var impliedKeys = []string{
 	"services.*.secrets.[].mode", "services.*.configs.[].mode", "volumes.*.name", "networks.*.name", "configs.*.name",
 }
 
-// ruleTable has the rule of each pattern.
-type ruleTable map[string]Rule
+// RuleTable has the rule of each pattern.
+type RuleTable map[string]Rule
 
-func newRuleTable() ruleTable {
-	table := ruleTable{"services.*.build": {Effect: Honoured}}
+// NewRuleTable returns the rules of all [Sections], by pattern.
+func NewRuleTable() RuleTable {
+	table := RuleTable{"services.*.build": {Effect: Honoured}}
 	for _, section := range Sections() {
 		for _, rule := range section.Rules {
 			for key := range strings.FieldsSeq(rule.Keys) {
@@ -37,7 +38,7 @@ func newRuleTable() ruleTable {
 
 // keysOf returns the keys of a merged model that are not honoured.
 func keysOf(model map[string]any) (keys []usedKey) {
-	table := newRuleTable()
+	table := NewRuleTable()
 	parents := map[string]bool{"": true}
 	for pattern := range table {
 		parents[pattern[:strings.LastIndex(pattern, ".")+1]] = true
@@ -70,7 +71,7 @@ func keysOf(model map[string]any) (keys []usedKey) {
 }
 
 // lookup returns the rule of a key below a pattern. An extension has none.
-func (table ruleTable) lookup(prefix, key string) (pattern string, rule Rule) {
+func (table RuleTable) lookup(prefix, key string) (pattern string, rule Rule) {
 	for _, pattern := range []string{prefix + "*", prefix + key} {
 		if rule, exists := table[pattern]; exists {
 			return pattern, rule
@@ -104,7 +105,7 @@ func isOff(value any) bool {
 // judgeKeys names the keys without effect, and refuses those that stay out.
 func (t *translation) judgeKeys() {
 	if at, hasVersion := t.documents.find([]string{"version"}); hasVersion { // the library removes it
-		t.explain(at, "version has no effect: "+newRuleTable()["version"].Text)
+		t.explain(at, "version has no effect: "+NewRuleTable()["version"].Text)
 	}
 
 	used := t.model.WithoutUnnecessaryResources()

@@ -25,7 +25,7 @@ func schemaKeys() (keys []string) {
 // ruleFor returns the rule of a key, or that of the nearest key above it. isOwn says which.
 func ruleFor(key string) (rule compose.Rule, isOwn bool) {
 	for pattern := key; ; pattern = pattern[:strings.LastIndex(pattern, ".")] {
-		if rule, exists := compose.RuleOf(pattern); exists || !strings.Contains(pattern, ".") {
+		if rule, exists := compose.NewRuleTable()[pattern]; exists || !strings.Contains(pattern, ".") {
 			return rule, pattern == key
 		}
 	}

@@ -42,7 +42,7 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 	c.shards = shards
 	if err != nil {
 		c.flush(ctx)
-		c.out = appendProblem(c.out, err)
+		c.out = AppendProblem(c.out, err)
 		return
 	}
 	if c.s.cfg.Redirects && c.planned == nil && len(keys) > 0 && (c.redirect(ctx, k, keys, shards) || c.promptReload(ctx, k, keys[0])) {
@@ -66,7 +66,7 @@ func (b *batch) add(k *fsm.Keyspace, cmd *command, args, keys [][]byte, shards [
 		return false
 	}
 
-	one := store.Command{Keyspace: k.ID, Text: encode(cmd.name, args[1:]...), Reads: cmd.reads}
+	one := store.Command{Keyspace: k.ID, Text: Encode(cmd.name, args[1:]...), Reads: cmd.reads}
 	if len(keys) > 0 { // a script may have none, and runs in any shard
 		one.Key = string(keys[0])
 	}
@@ -94,7 +94,7 @@ func (b *batch) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []int
 			own = append(own, args[1+i*cmd.step:1+(i+1)*cmd.step]...)
 		}
 
-		one := store.Command{Keyspace: k.ID, Key: string(own[0]), Text: encode(cmd.name, own...), Reads: cmd.reads}
+		one := store.Command{Keyspace: k.ID, Key: string(own[0]), Text: Encode(cmd.name, own...), Reads: cmd.reads}
 		if len(places[shard]) > 1 {
 			one = pinned(one, k)
 		}
@@ -175,7 +175,7 @@ func textsOf(answers []store.Answer) [][]byte {
 
 func (c *client) answer(a store.Answer) {
 	if a.Err != nil {
-		c.out = appendProblem(c.out, a.Err)
+		c.out = AppendProblem(c.out, a.Err)
 	} else {
 		c.out = append(c.out, a.Text...)
 	}

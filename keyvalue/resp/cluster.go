@@ -226,13 +226,13 @@ func (c *client) redirect(ctx context.Context, k *fsm.Keyspace, keys [][]byte, s
 	if address == "" {
 		return false
 	}
-	c.refuse(ctx, "%s", movedError(keys[0], address))
+	c.refuse(ctx, "%s", MovedError(keys[0], address))
 	return true
 }
 
-// movedError returns the redirection of a key to an address. As in Redis, an IPv6 address has no brackets: clients split
+// MovedError returns the redirection of a key to an address. As in Redis, an IPv6 address has no brackets: clients split
 // at the last colon, and would keep them in the host name.
-func movedError(key []byte, address string) string {
+func MovedError(key []byte, address string) string {
 	if host, port, err := net.SplitHostPort(address); err == nil {
 		address = host + ":" + port
 	}

@@ -101,8 +101,8 @@ func (c *Commands) apply(x *exec) {
 	}
 }
 
-// encode makes the text of a command, which [Commands.Apply] takes.
-func encode(name string, args ...[]byte) string {
+// Encode makes the text of a command, which [Commands.Apply] takes.
+func Encode(name string, args ...[]byte) string {
 	size := len(name) + 1
 	for _, a := range args {
 		size += len(a) + binary.MaxVarintLen32

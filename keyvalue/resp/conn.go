@@ -284,7 +284,7 @@ func (c *client) row(ctx context.Context) *fsm.Keyspace {
 			}
 		}
 		c.flush(ctx)
-		c.out = appendProblem(c.out, err)
+		c.out = AppendProblem(c.out, err)
 		return nil
 	}
 }

@@ -212,7 +212,7 @@ func (b *block) command(k *fsm.Keyspace, list []store.Command, watched []byte) s
 		whole.Reads = whole.Reads && list[at].Reads
 	}
 
-	whole.Text = encode(blockCommand, args...)
+	whole.Text = Encode(blockCommand, args...)
 	return pinned(whole, k)
 }
 

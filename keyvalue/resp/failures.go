@@ -17,9 +17,9 @@ func isRefusal(err error) bool {
 	return kind == fsm.NoLeader || kind == fsm.Unavailable
 }
 
-// appendProblem says why a command was not carried out. Clients may repeat what CLUSTERDOWN refuses, so a
+// AppendProblem says why a command was not carried out. Clients may repeat what CLUSTERDOWN refuses, so a
 // write whose outcome is unknown must not begin so.
-func appendProblem(b []byte, err error) []byte {
+func AppendProblem(b []byte, err error) []byte {
 	code := "ERR"
 	if isRefusal(err) {
 		code = "CLUSTERDOWN"

@@ -63,7 +63,7 @@ func shardRange(from, to int) (shards []int) {
 func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, shards []int, name string, args ...[]byte) []store.Answer {
 	var list []store.Command
 	for _, n := range shards {
-		list = append(list, pinned(store.Command{Keyspace: k.ID, Shard: n, Text: encode(name, args...), Reads: commands[name].reads}, k))
+		list = append(list, pinned(store.Command{Keyspace: k.ID, Shard: n, Text: Encode(name, args...), Reads: commands[name].reads}, k))
 	}
 	return c.s.cfg.Store.Do(ctx, c.keyspace, list...)
 }
@@ -94,7 +94,7 @@ func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error
 		}
 
 		if err != nil {
-			c.out = appendProblem(c.out, err)
+			c.out = AppendProblem(c.out, err)
 		}
 		return
 	}

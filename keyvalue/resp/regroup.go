@@ -92,7 +92,7 @@ func (g *regrouping) join(results []store.Answer) {
 	}
 }
 
-// decode is the inverse of encode, for a command that [batch.add] has made.
+// decode is the inverse of Encode, for a command that [batch.add] has made.
 func decode(text string) (cmd *command, args, keys [][]byte) {
 	for in := (replica.Reader{B: []byte(text)}); len(in.B) > 0; {
 		args = append(args, in.Bytes())

@@ -156,6 +156,6 @@ func (c *client) promptReload(ctx context.Context, k *fsm.Keyspace, key []byte) 
 	}
 
 	c.knownLoss = loss
-	c.refuse(ctx, "%s", movedError(key, address))
+	c.refuse(ctx, "%s", MovedError(key, address))
 	return true
 }

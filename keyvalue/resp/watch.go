@@ -65,7 +65,7 @@ func watch(c *client, ctx context.Context, args [][]byte) {
 	keys := slices.DeleteFunc(args[1:], func(key []byte) bool { return w.marks[string(key)] != nil }) // the first mark counts
 	shards, err := shardsOf(nil, k, keys)
 	if err != nil {
-		c.out = appendProblem(c.out, err)
+		c.out = AppendProblem(c.out, err)
 		return
 	}
 	if w.keyspace == nil {
@@ -82,10 +82,10 @@ func watch(c *client, ctx context.Context, args [][]byte) {
 
 // markKeys gets the marks of keys in one shard, or reports the failure to the client.
 func (c *client) markKeys(ctx context.Context, k *fsm.Keyspace, keys [][]byte) (ok bool) {
-	mark := pinned(store.Command{Keyspace: k.ID, Key: string(keys[0]), Text: encode(markCommand, keys...), Reads: true}, k)
+	mark := pinned(store.Command{Keyspace: k.ID, Key: string(keys[0]), Text: Encode(markCommand, keys...), Reads: true}, k)
 	// Reading a value that has expired deletes it. That must come before the mark, or it would count as a change.
 	read := mark
-	read.Text = encode("exists", keys...)
+	read.Text = Encode("exists", keys...)
 
 	answer := c.s.cfg.Store.Do(ctx, c.keyspace, read, mark)[1]
 	if answer.IsOutdated { // EXEC returns nil, and the client begins again

@@ -80,7 +80,7 @@ func (conn *Connector) newClient(named []string, timeout time.Duration) (*client
 	}
 
 	isOfLogin := len(endpoints) > 0 && len(named) == 0 && !conn.HasNamedEndpoints()
-	name := describeCluster(c.Endpoints(), isOfLogin)
+	name := DescribeCluster(c.Endpoints(), isOfLogin)
 	if name == "" && conn.namesLocal.Load() {
 		name = c.Endpoints()[0]
 	}
@@ -96,9 +96,9 @@ func (conn *Connector) NameCluster() { conn.mustName.Store(true) }
 // NameLocalCluster extends [Connector.NameCluster] to a local cluster.
 func (conn *Connector) NameLocalCluster() { conn.namesLocal.Store(true) }
 
-// describeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
+// DescribeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
 // behind a tunnel, and nothing in the terminal shows it.
-func describeCluster(urls []string, isOfLogin bool) string {
+func DescribeCluster(urls []string, isOfLogin bool) string {
 	if isOfLogin {
 		return urls[0] + ", from your saved login"
 	}

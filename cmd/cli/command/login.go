@@ -128,10 +128,10 @@ func (conn *Connector) usedLogin() (login client.Credentials, used bool) {
 
 // refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification time records
 // the last attempt. Verbs of `paceline node` always refresh, because they may change the members. It changes only a login
-// that trusts nothing but the cluster's CA; see [isPinned].
+// that trusts nothing but the cluster's CA; see [IsPinned].
 func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
 	login, used := conn.usedLogin()
-	if !used || !conn.reached.Load() || !isPinned(login) || !slices.Equal(c.Endpoints(), login.Endpoints) {
+	if !used || !conn.reached.Load() || !IsPinned(login) || !slices.Equal(c.Endpoints(), login.Endpoints) {
 		return
 	}
 
@@ -180,7 +180,7 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, logi
 	}
 
 	next := login
-	next.Endpoints = currentEndpoints(login, st)
+	next.Endpoints = CurrentEndpoints(login, st)
 	if slices.Equal(next.Endpoints, login.Endpoints) {
 		return
 	}
@@ -193,9 +193,9 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, logi
 	_ = writePrivate(path, next) // a later command tries again
 }
 
-// isPinned reports whether a login trusts only the cluster's own CA. That needs a token which identifies the CA, and
+// IsPinned reports whether a login trusts only the cluster's own CA. That needs a token which identifies the CA, and
 // IP addresses as endpoints: at a host name, the client also accepts a publicly trusted certificate.
-func isPinned(login client.Credentials) bool {
+func IsPinned(login client.Credentials) bool {
 	unpinned := func(endpoint string) bool { return !pinnedAddr(endpoint).IsValid() }
 	return fsm.TokenMark(login.Token) != nil && !slices.ContainsFunc(login.Endpoints, unpinned)
 }
@@ -210,9 +210,9 @@ func pinnedAddr(endpoint string) netip.Addr {
 	return addr.Addr()
 }
 
-// currentEndpoints adds the cluster's new members to the endpoints of a login, and drops removed ones. It changes
+// CurrentEndpoints adds the cluster's new members to the endpoints of a login, and drops removed ones. It changes
 // nothing without a leader, for another cluster, or if no endpoint is a member, as with a load balancer.
-func currentEndpoints(login client.Credentials, st *client.ClusterStatus) []string {
+func CurrentEndpoints(login client.Credentials, st *client.ClusterStatus) []string {
 	if st.Leader == "" || (login.Cluster != "" && login.Cluster != st.ID) {
 		return login.Endpoints
 	}

@@ -64,11 +64,11 @@ func (f consoleFlags) check() error {
 // console returns what the command gets, except for its user. files may be nil.
 func (f consoleFlags) console(env *command.Env, files *compose.Project) runcmd.Console {
 	isTerminal := env.In.CanPrompt() && output.IsTerminal(env.Out.Stdout)
-	return runcmd.Console{Stdin: f.hasStdin, TTY: f.wantsTTY && !f.noTTY && isTerminal, Environment: variablesOf(f.variables, env.Getenv, files)}
+	return runcmd.Console{Stdin: f.hasStdin, TTY: f.wantsTTY && !f.noTTY && isTerminal, Environment: VariablesOf(f.variables, env.Getenv, files)}
 }
 
-// variablesOf returns the variables of -e. As in Docker Compose, a name without a value has that of the shell or of the env files.
-func variablesOf(flags []string, getenv func(string) string, files *compose.Project) map[string]string {
+// VariablesOf returns the variables of -e. As in Docker Compose, a name without a value has that of the shell or of the env files.
+func VariablesOf(flags []string, getenv func(string) string, files *compose.Project) map[string]string {
 	variables := map[string]string{}
 	for _, text := range flags {
 		name, value, isSet := strings.Cut(text, "=")

@@ -29,21 +29,21 @@ func (d *deployment) printRoute(ctx context.Context, s *fsm.Service) error {
 	if err != nil || !slices.ContainsFunc(s.WithDefaults().Listeners, isShared) { // the deploy has succeeded either way
 		return d.out.Say("every node routes to this group: %s", groupcmd.Routes(s))
 	}
-	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), describeSharedPorts(nodes))
+	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), DescribeSharedPorts(nodes))
 }
 
 // printCurl prints a command that tries a new service, if there is one.
 func (d *deployment) printCurl(ctx context.Context, s *fsm.Service) error {
 	nodes, _ := command.AllPages(ctx, d.c.ListNodes) // the deploy has succeeded either way
-	if curl := curlCommand(s, nodes); curl != "" {
+	if curl := CurlCommand(s, nodes); curl != "" {
 		return d.out.Say("try it: %s", curl)
 	}
 	return nil
 }
 
-// curlCommand returns a request for the root of a service at a node's shared port. It returns "" if no node has that port, or if
+// CurlCommand returns a request for the root of a service at a node's shared port. It returns "" if no node has that port, or if
 // the service needs another port, a path or a login.
-func curlCommand(s *fsm.Service, nodes []fsm.Node) string {
+func CurlCommand(s *fsm.Service, nodes []fsm.Node) string {
 	isShared := func(l fsm.Listener) bool { return l.Port == 0 }
 	isAtSharedPort := !s.IsInternal() && !s.HasHTTPS() && slices.ContainsFunc(s.WithDefaults().Listeners, isShared)
 	needsMore := s.RouteByShard != nil || len(s.PathPrefix) > 1 || s.BasicAuthSecret != ""
@@ -74,8 +74,8 @@ func (d *deployment) missingKeyspace(ctx context.Context, s *fsm.Service) string
 	return s.RouteByShard.Keyspace
 }
 
-// describeSharedPorts names the ports of the nodes' shared listeners.
-func describeSharedPorts(nodes []fsm.Node) string {
+// DescribeSharedPorts names the ports of the nodes' shared listeners.
+func DescribeSharedPorts(nodes []fsm.Node) string {
 	const mostListed = 3
 
 	exampleOf := map[string]string{} // by port, a node that has it

@@ -94,10 +94,11 @@ func readValues(env *command.Env, arg string) (_ []client.DurableValue, err erro
 		return nil, &exit.UsageError{Text: "cannot read the values: " + err.Error(), Hint: `write them as in '{"balance": 95}'`}
 	}
 	values, err := valuejson.AppendValues(nil, text)
-	return viewValues(values), err
+	return ViewValues(values), err
 }
 
-func viewValues(values []durablekeys.Value) []client.DurableValue {
+// ViewValues converts the values of a key to the form that the API uses.
+func ViewValues(values []durablekeys.Value) []client.DurableValue {
 	views := make([]client.DurableValue, len(values))
 	for n, v := range values {
 		views[n] = client.DurableValue{Name: v.Name, JSON: string(v.JSON)}

@@ -101,7 +101,7 @@ func partsOf(w *durablekeys.Whole, ifRevision *uint64) (parts []client.DurableCh
 	for n, v := range w.Values {
 		size := len(v.Name) + len(v.JSON)
 		if n-start == durablekeys.MaxPartValues || bytes+size > durablekeys.MaxPart {
-			change.Values = viewValues(w.Values[start:n])
+			change.Values = ViewValues(w.Values[start:n])
 			parts = append(parts, change)
 			change.Part++
 			start, bytes = n, 0
@@ -109,7 +109,7 @@ func partsOf(w *durablekeys.Whole, ifRevision *uint64) (parts []client.DurableCh
 		bytes += size
 	}
 
-	change.Action, change.Values, change.Alarm = string(durablekeys.Replace), viewValues(w.Values[start:]), w.Alarm
+	change.Action, change.Values, change.Alarm = string(durablekeys.Replace), ViewValues(w.Values[start:]), w.Alarm
 	return append(parts, change)
 }
 

@@ -27,8 +27,10 @@ import (
 //	{"export":"end","keys":1}
 
 const (
-	beginMark = `{"export":"begin"}` + "\n"
-	endMark   = `{"export":"end","keys":%d}` + "\n"
+	// BeginMark is the first line of an export.
+	BeginMark = `{"export":"begin"}` + "\n"
+	// EndMark is the format of its last line, which has the number of keys.
+	EndMark = `{"export":"end","keys":%d}` + "\n"
 
 	// maxLine holds the largest key, even if each of its bytes has become an escape of six.
 	maxLine = 6*durablekeys.MaxSize + 1<<20
@@ -36,8 +38,8 @@ const (
 	lineExample = `write one key in each line, such as {"key":"anna","values":{"balance":95}}`
 )
 
-// lineOf returns the line of a key. Its values keep their spelling, unless that has line breaks.
-func lineOf(state *client.DurableState) []byte {
+// LineOf returns the line of a key. Its values keep their spelling, unless that has line breaks.
+func LineOf(state *client.DurableState) []byte {
 	line := valuejson.AppendString([]byte(`{"key":`), state.Key)
 	if state.KeyBase64 != "" {
 		line = valuejson.AppendString([]byte(`{"keyBase64":`), state.KeyBase64)
@@ -68,8 +70,8 @@ type repeatedKeyError struct{ error }
 
 func (e repeatedKeyError) Unwrap() error { return e.error }
 
-// readKeyFile passes the keys of a file to take. name is what errors call the file.
-func readKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error) error {
+// ReadKeyFile passes the keys of a file to take. name is what errors call the file.
+func ReadKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error) error {
 	lines := textfile.NewReader(in, name, 0, maxLine)
 	var f keyFile
 	lineOfKey := map[string]int{}

@@ -34,21 +34,21 @@ func durableExport(env *command.Env) *cobra.Command {
 }
 
 func exportKeys(ctx context.Context, c *client.Client, group, prefix string, out io.Writer) error {
-	if _, err := io.WriteString(out, beginMark); err != nil {
+	if _, err := io.WriteString(out, BeginMark); err != nil {
 		return err
 	}
 
 	count := 0
 	err := c.ExportDurableKeys(ctx, group, prefix, func(state *client.DurableState) error {
 		count++
-		_, err := out.Write(lineOf(state))
+		_, err := out.Write(LineOf(state))
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
-	_, err = out.Write(fmt.Appendf(nil, endMark, count))
+	_, err = out.Write(fmt.Appendf(nil, EndMark, count))
 	return err
 }
 
@@ -71,7 +71,7 @@ func durableImport(env *command.Env) *cobra.Command {
 			if err := checkKeyFile(in, name); err != nil {
 				return err
 			}
-			return t.run(ctx, env.Out, c, args[0], func(take func(*durablekeys.Whole) error) error { return readKeyFile(in, name, take) })
+			return t.run(ctx, env.Out, c, args[0], func(take func(*durablekeys.Whole) error) error { return ReadKeyFile(in, name, take) })
 		})
 	cmd.Long = cmd.Short + ".\n\nA line has a key with all its values, and may have an alarm:\n\n" +
 		`  {"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}` +
@@ -94,7 +94,7 @@ func checkKeyFile(in io.Reader, name string) error {
 		return nil
 	}
 
-	if err := readKeyFile(file, name, func(*durablekeys.Whole) error { return nil }); err != nil {
+	if err := ReadKeyFile(file, name, func(*durablekeys.Whole) error { return nil }); err != nil {
 		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
 	}
 	_, err := file.Seek(start, io.SeekStart)

@@ -276,7 +276,7 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 				nodes = multiNodeView
 			}
 			if st.Usage != nil {
-				_, _ = fmt.Fprintln(w, usageText(st.Usage))
+				_, _ = fmt.Fprintln(w, UsageText(st.Usage))
 				nodes.Columns = append(slices.Clip(nodes.Columns), memoryColumn)
 				if st.Usage.DiskOnlyBytes > 0 {
 					nodes.Columns = append(nodes.Columns, diskColumn)
@@ -332,7 +332,7 @@ func keyspaceRecover(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.Out.Say("recovered %s of keyspace %s%s", format.Count(r.Shards, "shard"), args[0], emptyShardsNote(r))
+			return env.Out.Say("recovered %s of keyspace %s%s", format.Count(r.Shards, "shard"), args[0], EmptyShardsNote(r))
 		})
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data; a shard without a surviving replica comes back EMPTY")
 	return env.Complete(cmd, keyspaceNames)
@@ -341,8 +341,8 @@ func keyspaceRecover(env *command.Env) *cobra.Command {
 var lostKeysAdvice = output.WithDocsCommand(". Restoring a backup deletes the surviving keys, so first read " +
 	"docs/troubleshooting.md#restore-lost-keys")
 
-// emptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty.
-func emptyShardsNote(r *client.Recovered) string {
+// EmptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty.
+func EmptyShardsNote(r *client.Recovered) string {
 	switch {
 	case r.Shards == 0 || r.Empty == nil || r.Lost == nil:
 		return ""
@@ -385,8 +385,8 @@ func shareText(bytes, limit int64) string {
 	return fmt.Sprintf("%s of %s (%d%%)", format.Bytes(bytes), format.Bytes(limit), bytes*100/limit)
 }
 
-// usageText is a line such as "20 keys, 1.0 MiB of 2.0 MiB (50%) quota; 3 writes refused".
-func usageText(u *client.KeyspaceUsage) string {
+// UsageText is a line such as "20 keys, 1.0 MiB of 2.0 MiB (50%) quota; 3 writes refused".
+func UsageText(u *client.KeyspaceUsage) string {
 	memory := format.Bytes(u.Bytes)
 	cause := "for lack of memory"
 	if u.QuotaBytes > 0 {

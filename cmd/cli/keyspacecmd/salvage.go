@@ -43,7 +43,7 @@ func keyspaceSalvage(env *command.Env) *cobra.Command {
 			case !env.Out.ForPeople():
 				return env.Out.Encode(report)
 			}
-			return showSalvage(env.Out, env.Out.Stdout, report)
+			return ShowSalvage(env.Out, env.Out.Stdout, report)
 		})
 	cmd.Long = `Show what damaged stores have lost, and open them with all the rest.
 
@@ -55,7 +55,8 @@ The damaged files are kept in either case.`
 	return cmd
 }
 
-func showSalvage(out *output.Printer, w io.Writer, report *client.Salvage) error {
+// ShowSalvage prints the result of `keyspace salvage`.
+func ShowSalvage(out *output.Printer, w io.Writer, report *client.Salvage) error {
 	var lines []string
 	for _, s := range report.Stores {
 		if !s.HasLoss {

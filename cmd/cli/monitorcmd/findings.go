@@ -49,8 +49,8 @@ func faultsOf(st *client.Status) (problems, warnings []*fault) {
 	return problems, warnings
 }
 
-// writeFindings writes the verdict, and each problem and warning with its remedy and its effects.
-func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
+// WriteFindings writes the verdict, and each problem and warning with its remedy and its effects.
+func WriteFindings(b *strings.Builder, st *client.Status, obstacle string) {
 	problems, warnings := faultsOf(st)
 	writeVerdict(b, st, len(problems), len(warnings), obstacle)
 

@@ -109,7 +109,7 @@ func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) st
 // showStatus prints the verdict and the findings, and then the tables of nodes, pools, groups, volumes, keyspaces and durable keys.
 func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle string, durable []client.DurableCounts) error {
 	var b strings.Builder
-	writeFindings(&b, st, obstacle)
+	WriteFindings(&b, st, obstacle)
 	for _, weakness := range st.Cluster.Insecure {
 		_, _ = output.Printf(&b, "INSECURE: %s\n", weakness)
 	}
@@ -169,7 +169,7 @@ func keyspaceSummaryView() output.View[client.KeyspaceSummary] {
 func nodeSummaryView(out *output.Printer, st *client.Status) output.View[client.NodeSummary] {
 	return output.NewView([]output.Column[client.NodeSummary]{
 		{Title: "NODE", Cell: func(n *client.NodeSummary) string { return n.Name }},
-		{Title: "STATE", Cell: func(n *client.NodeSummary) string { return stateWithConditions(n, st) }},
+		{Title: "STATE", Cell: func(n *client.NodeSummary) string { return StateWithConditions(n, st) }},
 		{Title: "SINCE", Cell: func(n *client.NodeSummary) string { return out.Age(n.Since) }},
 		{Title: "ROLE", Cell: func(n *client.NodeSummary) string { return output.Dash(n.Role) }},
 		{Title: "ZONE", Cell: func(n *client.NodeSummary) string { return output.Dash(n.Zone) }},
@@ -262,8 +262,8 @@ var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionReplicaRepaired, fsm.ConditionReplicaWaiting, fsm.ConditionReplicaUnchecked, fsm.ConditionReplicaSetAside, fsm.ConditionReplicaDiffers,
 }
 
-// stateWithConditions is a node's state for the table of a status, such as "ready (disk_full)".
-func stateWithConditions(n *client.NodeSummary, st *client.Status) string {
+// StateWithConditions is a node's state for the table of a status, such as "ready (disk_full)".
+func StateWithConditions(n *client.NodeSummary, st *client.Status) string {
 	var codes []string
 	for _, p := range slices.Concat(st.Problems, st.Warnings) {
 		if p.Name == n.Name && slices.Contains(conditionTypes, fsm.ConditionType(p.Code)) {

@@ -213,7 +213,7 @@ func explainPool(out *output.Printer, w io.Writer, p *client.Pool) error {
 	var text strings.Builder
 	earlier := p.Status.Decisions
 
-	if len(earlier) > 0 && isUnderWay(&earlier[0], p) {
+	if len(earlier) > 0 && IsUnderWay(&earlier[0], p) {
 		d := earlier[0]
 		earlier = earlier[1:]
 
@@ -259,8 +259,8 @@ func explainPoolDeletion(out *output.Printer, w io.Writer, p *client.Pool) error
 	return output.WriteTable(out, w, machineView(out), left)
 }
 
-// isUnderWay reports whether a pool is still adding or removing the nodes of a decision.
-func isUnderWay(d *fsm.NodePoolDecision, p *client.Pool) bool {
+// IsUnderWay reports whether a pool is still adding or removing the nodes of a decision.
+func IsUnderWay(d *fsm.NodePoolDecision, p *client.Pool) bool {
 	if d.To > d.From {
 		return p.Counts.Joining > 0 && len(p.Status.UnneededSince) == 0 // a pool with unneeded nodes is no longer growing
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// commandFields are the fields that take a command, by kind. A template's command continues in its args.
-var commandFields = map[string][]string{
+// CommandFields are the fields that take a command, by kind. A template's command continues in its args.
+var CommandFields = map[string][]string{
 	fsm.KindTemplate: {"command", "container.entrypoint", "runFirst.command", "healthCheck.command", "trafficCheck.command", "catchUpCheck.command", "backup.dump", "backup.restore"},
 	fsm.KindCron:     {"command"},
 }
@@ -33,9 +33,9 @@ var (
 	shells            = []string{"sh", "ash", "bash", "dash", "ksh", "zsh"}
 )
 
-// shellSyntaxIn returns the first word of a command that only a shell would understand; "" for none.
+// ShellSyntaxIn returns the first word of a command that only a shell would understand; "" for none.
 // The executable, words[0], may be empty.
-func shellSyntaxIn(words []string) string {
+func ShellSyntaxIn(words []string) string {
 	if len(words) == 0 {
 		return ""
 	}
@@ -71,7 +71,7 @@ func needsExpansion(word string) bool {
 
 // WarnOfShellSyntax warns of a command that seems written for a shell. It is no error: any word can be a valid argument.
 func WarnOfShellSyntax(out *output.Printer, subject string, words []string) {
-	word := shellSyntaxIn(words)
+	word := ShellSyntaxIn(words)
 	if word == "" {
 		return
 	}
@@ -88,7 +88,7 @@ func WarnOfCommands(out *output.Printer, kind, name string, d Document) {
 	if kind == fsm.KindTemplate {
 		noteLiteralReferences(out, name, d)
 	}
-	if commandFields[kind] == nil {
+	if CommandFields[kind] == nil {
 		return
 	}
 
@@ -99,7 +99,7 @@ func WarnOfCommands(out *output.Printer, kind, name string, d Document) {
 		return // the write that follows reports the error
 	}
 
-	for _, field := range commandFields[kind] {
+	for _, field := range CommandFields[kind] {
 		words := wordsAt(fields, field)
 		if kind == fsm.KindTemplate && field == "command" {
 			words = append([]string{strings.Join(words, " ")}, wordsAt(fields, "args")...)

@@ -24,8 +24,8 @@ func (t *Traffic) recordSample(number int64) {
 		return
 	}
 
-	sample := sampleOf(steps[0])
-	addUnserved(sample, steps[0], t.cluster.State())
+	sample := SampleOf(steps[0])
+	AddUnserved(sample, steps[0], t.cluster.State())
 	if t.proxy != nil {
 		addDemand(sample, t.proxy)
 	}
@@ -34,8 +34,8 @@ func (t *Traffic) recordSample(number int64) {
 	t.samples.Store(&samples)
 }
 
-// addUnserved notes in a sample how many of each group's successful responses came from the proxy itself.
-func addUnserved(sample diagnosis.Sample, step history.Step, s *fsm.State) {
+// AddUnserved notes in a sample how many of each group's successful responses came from the proxy itself.
+func AddUnserved(sample diagnosis.Sample, step history.Step, s *fsm.State) {
 	successes := func(f history.Flow) uint64 { return f.Requests - min(f.Requests, f.Errors) }
 
 	served := map[string]uint64{}
@@ -72,8 +72,8 @@ func addDemand(sample diagnosis.Sample, source TrafficCounter) {
 	})
 }
 
-// sampleOf converts a step for a diagnosis, which needs neither latencies nor instances without errors.
-func sampleOf(step history.Step) diagnosis.Sample {
+// SampleOf converts a step for a diagnosis, which needs neither latencies nor instances without errors.
+func SampleOf(step history.Step) diagnosis.Sample {
 	sample := diagnosis.Sample{End: history.EndOf(step.Number).Unix(), Groups: map[string]diagnosis.Flow{}, Instances: map[string]diagnosis.Flow{}}
 	for name, f := range step.Groups {
 		sample.Groups[name] = diagnosis.Flow{Requests: f.Requests, Errors: f.Errors, Causes: f.Failures}

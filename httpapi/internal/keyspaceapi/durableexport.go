@@ -26,13 +26,13 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 
 	prefix := c.Query.Get("prefix")
 	x := &export{keys: keys, read: keys.ReadDurableShard, prefix: prefix}
-	a := assembler{gatherer: entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}}
+	a := Assembler{gatherer: entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}}
 
 	c.Complete, c.Stale = true, api.Ageless
 	return c.Stream(func(out *api.Stream) error {
 		lines := durableLines{out: out}
-		a.take = lines.add
-		x.take, x.endShard = a.add, a.flush
+		a.Take = lines.add
+		x.take, x.endShard = a.Add, a.flush
 		if err := x.run(out.Ctx, k); err != nil {
 			lines.page.Problem = c.Problem(err)
 		} else {
@@ -42,15 +42,17 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 	})
 }
 
-// assembler passes on the whole keys of a shard, whose entries come in their order. It passes each on once the next one begins,
+// Assembler passes on the whole keys of a shard, whose entries come in their order. It passes each on once the next one begins,
 // because a shard may be larger than memory.
-type assembler struct {
+type Assembler struct {
 	gatherer entries.Gatherer
-	take     func(*durablekeys.Whole) error
-	lastKey  string
+	// Take receives each whole key.
+	Take    func(*durablekeys.Whole) error
+	lastKey string
 }
 
-func (a *assembler) add(page []*store.Entry) error {
+// Add accepts the next page of the shard.
+func (a *Assembler) Add(page []*store.Entry) error {
 	for _, e := range page {
 		if key, _ := entries.RoleOf(e.Key); key != a.lastKey {
 			a.lastKey = key
@@ -63,7 +65,7 @@ func (a *assembler) add(page []*store.Entry) error {
 	return nil
 }
 
-func (a *assembler) flush() error { return a.gatherer.Flush(a.take) }
+func (a *Assembler) flush() error { return a.gatherer.Flush(a.Take) }
 
 // durableLines packs keys into the lines of an export.
 type durableLines struct {

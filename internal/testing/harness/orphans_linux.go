@@ -64,7 +64,7 @@ func KillChildren(pids []int) error {
 	var cgroups []string
 	for _, pid := range pids {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)) // without it, there is none to remove
-		cgroups = append(cgroups, instanceCgroups(string(text))...)
+		cgroups = append(cgroups, InstanceCgroups(string(text))...)
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 
@@ -89,8 +89,8 @@ func reap(pid int) bool {
 	return reaped == pid || err == syscall.ECHILD
 }
 
-// instanceCgroups finds the directories of an instance's own cgroups in /proc/<pid>/cgroup.
-func instanceCgroups(text string) []string {
+// InstanceCgroups finds the directories of an instance's own cgroups in /proc/<pid>/cgroup.
+func InstanceCgroups(text string) []string {
 	var dirs []string
 	for line := range strings.Lines(text) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)

@@ -15,7 +15,7 @@ import (
 // on, however short-lived, and can compare each node with it.
 type checker struct {
 	w          *World
-	journal    *journal
+	journal    *Journal
 	machine    *fsm.Machine
 	invariants *invariants
 
@@ -39,7 +39,7 @@ type progress struct {
 // newChecker returns a checker at the beginning of the log.
 func newChecker(w *World) *checker {
 	return &checker{
-		w: w, journal: newJournal(w.violate), machine: fsm.NewMachine(), invariants: newInvariants(w),
+		w: w, journal: NewJournal(w.violate), machine: fsm.NewMachine(), invariants: newInvariants(w),
 		digests: map[uint64]uint64{0: fsm.NewState().Digest()}, leaders: map[uint64]string{}, progress: map[string]progress{},
 	}
 }
@@ -152,7 +152,7 @@ func (w *World) committedState() *fsm.State {
 
 // applyLog applies the committed log up to an index.
 func (a *checker) applyLog(top uint64) {
-	list, missing := a.journal.commit(a.pos, top)
+	list, missing := a.journal.Commit(a.pos, top)
 	if missing != 0 && !a.gapReported {
 		a.gapReported = true
 		a.w.violate("log gap", "a node has applied index %d, and no node has written index %d", top, missing)

@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// journal is the cluster's log, merged from the entries that all nodes write to
+// Journal is the cluster's log, merged from the entries that all nodes write to
 // their disks. Where nodes differ at an index, the log of the newest leader
 // counts, because it has every committed entry. Its entry may be of a lower term
 // than one that another leader has written and never replicated.
-type journal struct {
+type Journal struct {
 	violate func(check, format string, args ...any)
 
 	mu sync.Mutex
@@ -32,13 +32,14 @@ type position struct {
 	index uint64
 }
 
-func newJournal(violate func(check, format string, args ...any)) *journal {
-	return &journal{violate: violate, at: map[uint64]*raft.Log{}, commitTerm: map[uint64]uint64{}, byNode: map[position]*raft.Log{}}
+// NewJournal returns an empty journal, which reports each broken invariant to violate.
+func NewJournal(violate func(check, format string, args ...any)) *Journal {
+	return &Journal{violate: violate, at: map[uint64]*raft.Log{}, commitTerm: map[uint64]uint64{}, byNode: map[position]*raft.Log{}}
 }
 
-// add merges an entry that a node writes, and checks it against the entries of
+// Add merges an entry that a node writes, and checks it against the entries of
 // the other nodes.
-func (j *journal) add(node string, l *raft.Log) {
+func (j *Journal) Add(node string, l *raft.Log) {
 	j.mu.Lock()
 	have := j.at[l.Index]
 	mustKeep := l.Index <= j.committed && l.Term >= j.commitTerm[l.Index]
@@ -62,7 +63,7 @@ func (j *journal) add(node string, l *raft.Log) {
 }
 
 // adopt takes over a new leader's uncommitted entries before an index. The caller has the lock.
-func (j *journal) adopt(leader string, before uint64) {
+func (j *Journal) adopt(leader string, before uint64) {
 	for index := j.committed + 1; index < before; index++ {
 		if own := j.byNode[position{leader, index}]; own != nil {
 			j.at[index] = own
@@ -70,9 +71,9 @@ func (j *journal) adopt(leader string, before uint64) {
 	}
 }
 
-// commit marks the entries up to index as committed, and returns those after
+// Commit marks the entries up to index as committed, and returns those after
 // from. If one is missing, it returns the entries before it and its index.
-func (j *journal) commit(from, index uint64) (list []*raft.Log, missing uint64) {
+func (j *Journal) Commit(from, index uint64) (list []*raft.Log, missing uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for j.committed < index {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pacelinehq/paceline/internal/testing/sim"
 )
 
@@ -23,18 +25,19 @@ func TestJournalGuardsCommittedEntries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var got []string
 			j := sim.NewJournal(func(check, _ string, _ ...any) { got = append(got, check) })
-			j.Add("n1", 1, 7)
-			j.Commit(1)
-			j.Add("n1", 2, 7)
-			j.Add("n1", 3, 9)
-			j.Commit(3)
+			j.Add("n1", &raft.Log{Index: 1, Term: 7})
+			j.Commit(0, 1)
+			j.Add("n1", &raft.Log{Index: 2, Term: 7})
+			j.Add("n1", &raft.Log{Index: 3, Term: 9})
+			j.Commit(0, 3)
 
-			j.Add("n2", c.index, c.term)
+			j.Add("n2", &raft.Log{Index: c.index, Term: c.term})
 
 			if !slices.Equal(got, c.want) {
 				t.Errorf("violations = %q, want %q", got, c.want)
 			}
-			if term := j.Commit(3)[c.index-1].Term; term != 7 {
+			committed, _ := j.Commit(0, 3)
+			if term := committed[c.index-1].Term; term != 7 {
 				t.Errorf("the committed entry has term %d, want 7", term)
 			}
 		})

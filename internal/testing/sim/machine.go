@@ -85,7 +85,7 @@ func (w *World) addMachineWith(prepare func(*machine)) *machine {
 		return nil
 	}
 	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
-	m.disk.Observe(func(l *raft.Log) { w.checker.journal.add(m.name, l) })
+	m.disk.Observe(func(l *raft.Log) { w.checker.journal.Add(m.name, l) })
 	m.disk.Plant(w.opt.Bug)
 	w.chooseValuesOnDisk(m.disk)
 

@@ -124,12 +124,12 @@ func (w *World) runRepair(ctx context.Context) {
 	isNodeSound := fault.Agent == Works && fault.Disk == Works
 	isOnlyLinkBroken := isNodeSound && link.breaks()
 	wg.Go(func() {
-		w.watchStatus(during, func([]*machine) []trouble {
+		w.watchStatus(during, func([]*machine) []Trouble {
 			if isOnlyLinkBroken && link.failure != Returning {
-				return []trouble{{kind: LinkIsBroken}}
+				return []Trouble{{Kind: LinkIsBroken}}
 			}
 			if fault.Disk == Frozen && fault.Agent == Works && fault.Link == Works { // only the API refuses writes there
-				return []trouble{{DiskIsStalled, m.name}}
+				return []Trouble{{DiskIsStalled, m.name}}
 			}
 			return nil
 		})

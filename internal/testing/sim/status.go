@@ -52,8 +52,8 @@ func (o onsets[T]) lasted(x T, while time.Duration, at time.Time) bool {
 // watchStatus checks, until ctx ends, that every lasting trouble is named. Each round first asks the
 // nodes and then observes, so it judges only troubles that were there before and after the diagnosis.
 // observe returns the troubles beside the errors of clients.
-func (w *World) watchStatus(ctx context.Context, observe func(members []*machine) []trouble) {
-	troubles := onsets[trouble]{}
+func (w *World) watchStatus(ctx context.Context, observe func(members []*machine) []Trouble) {
+	troubles := onsets[Trouble]{}
 	// The majority is the nodes that accept writes.
 	majority := onsets[*machine]{}
 	processes := map[*machine]*cluster.Cluster{}
@@ -79,8 +79,8 @@ func (w *World) watchStatus(ctx context.Context, observe func(members []*machine
 				writable = append(writable, p.m)
 			}
 			if processes[p.m] != p.process { // a new process has seen none of the errors of the last one
-				delete(troubles, trouble{WritesFail, p.m.name})
-				delete(troubles, trouble{KeysFail, p.m.name})
+				delete(troubles, Trouble{WritesFail, p.m.name})
+				delete(troubles, Trouble{KeysFail, p.m.name})
 			}
 			processes[p.m] = p.process
 		}
@@ -94,7 +94,7 @@ func (w *World) watchStatus(ctx context.Context, observe func(members []*machine
 
 			for m, result := range results {
 				// A node at which writes fail has to say so, also outside the majority.
-				if majority.lasted(m, settleTime, askedAt) || t == (trouble{WritesFail, m.name}) {
+				if majority.lasted(m, settleTime, askedAt) || t == (Trouble{WritesFail, m.name}) {
 					w.checkNamed(t, askedAt.Sub(troubles[t]), m, result)
 				}
 			}
@@ -103,12 +103,12 @@ func (w *World) watchStatus(ctx context.Context, observe func(members []*machine
 }
 
 // checkNamed checks that a node's diagnosis names a trouble.
-func (w *World) checkNamed(t trouble, age time.Duration, m *machine, r diagnosis.Result) {
+func (w *World) checkNamed(t Trouble, age time.Duration, m *machine, r diagnosis.Result) {
 	w.mu.Lock()
-	w.stats.countNamed(t.kind, 1)
+	w.stats.countNamed(t.Kind, 1)
 	w.mu.Unlock()
 
-	if !t.isNamedIn(r, m.name) && !t.isExplainedBy(w.linkFault.Load(), r) {
+	if !t.IsNamedIn(r, m.name) && !t.isExplainedBy(w.linkFault.Load(), r) {
 		w.violate("status names trouble", "node %s is silent about %q after %s; it reports %q",
 			m.name, t, age.Round(time.Second), describeFindings(slices.Concat(r.Problems, r.Warnings)))
 	}

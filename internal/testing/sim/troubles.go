@@ -29,14 +29,14 @@ const (
 	LinkIsBroken     TroubleKind = "the link between two working nodes is broken"
 )
 
-// trouble is something that is really wrong with a node, a group, a keyspace, or the cluster ("").
-type trouble struct {
-	kind    TroubleKind
-	subject string
+// Trouble is something that is really wrong with a node, a group, a keyspace, or the cluster ("").
+type Trouble struct {
+	Kind    TroubleKind
+	Subject string
 }
 
-// isNamedIn reports whether the diagnosis of a node points a reader to the trouble.
-func (t trouble) isNamedIn(r diagnosis.Result, at string) bool {
+// IsNamedIn reports whether the diagnosis of a node points a reader to the trouble.
+func (t Trouble) IsNamedIn(r diagnosis.Result, at string) bool {
 	if slices.ContainsFunc(r.Warnings, t.isNamedByWarning) {
 		return true
 	}
@@ -44,10 +44,10 @@ func (t trouble) isNamedIn(r diagnosis.Result, at string) bool {
 }
 
 // isNamedByWarning reports whether a warning is enough to name the trouble.
-func (t trouble) isNamedByWarning(p client.StatusProblem) bool {
-	isSubject := p.Name == t.subject
+func (t Trouble) isNamedByWarning(p client.StatusProblem) bool {
+	isSubject := p.Name == t.Subject
 
-	switch t.kind {
+	switch t.Kind {
 	case ReplicasMissing: // a drained node holds no replicas, so their loss is only a warning
 		return isSubject && p.Code == "too_few_nodes"
 	case InstancesMissing: // the node is the problem until it is declared down, which may take a minute
@@ -57,15 +57,15 @@ func (t trouble) isNamedByWarning(p client.StatusProblem) bool {
 }
 
 // isExplainedBy reports whether a diagnosis names the broken link, and the trouble is that or an error at one of its ends.
-func (t trouble) isExplainedBy(f *linkFault, r diagnosis.Result) bool {
-	isRelated := t.kind == LinkIsBroken || f.otherEnd(t.subject) != ""
+func (t Trouble) isExplainedBy(f *linkFault, r diagnosis.Result) bool {
+	isRelated := t.Kind == LinkIsBroken || f.otherEnd(t.Subject) != ""
 	return isRelated && slices.ContainsFunc(r.Problems, func(p client.StatusProblem) bool { return isAboutALink(p) && f.isNamedBy(p) })
 }
 
-func (t trouble) isNamedBy(p client.StatusProblem, at string) bool {
-	isSubject := p.Name == t.subject
+func (t Trouble) isNamedBy(p client.StatusProblem, at string) bool {
+	isSubject := p.Name == t.Subject
 
-	switch t.kind {
+	switch t.Kind {
 	case NodeMissing:
 		return isSubject && (p.Code == "node_down" || p.Code == "node_unreachable")
 	case DiskIsFull:
@@ -79,9 +79,9 @@ func (t trouble) isNamedBy(p client.StatusProblem, at string) bool {
 	case ReplicasMissing:
 		return isSubject && p.Kind == client.ProblemKeyspace
 	case WritesFail:
-		return isSubject || (at == t.subject && p.Code == "no_leader")
+		return isSubject || (at == t.Subject && p.Code == "no_leader")
 	case KeysFail:
-		return isSubject || p.Name == keyspace || (at == t.subject && p.Code == "no_leader")
+		return isSubject || p.Name == keyspace || (at == t.Subject && p.Code == "no_leader")
 	}
 	return false
 }
@@ -129,13 +129,13 @@ func (w *World) probeNodes(machines []*machine) []*probe {
 }
 
 // clientTroubles returns the errors that the probes have met.
-func (w *World) clientTroubles(probes []*probe) (list []trouble) {
+func (w *World) clientTroubles(probes []*probe) (list []Trouble) {
 	for _, p := range probes {
 		if !p.wrote {
-			list = append(list, trouble{WritesFail, p.m.name})
+			list = append(list, Trouble{WritesFail, p.m.name})
 		}
 		if w.opt.Keyspace && !p.wroteKey {
-			list = append(list, trouble{KeysFail, p.m.name})
+			list = append(list, Trouble{KeysFail, p.m.name})
 		}
 	}
 	return list
@@ -150,12 +150,12 @@ func (w *World) members() []*machine {
 	})
 }
 
-func (w *World) outageTroubles(members []*machine) []trouble {
+func (w *World) outageTroubles(members []*machine) []Trouble {
 	return slices.Concat(w.machineTroubles(members), w.groupTroubles())
 }
 
 // machineTroubles returns the faulty machines among the members, and the redundancy that they cost.
-func (w *World) machineTroubles(members []*machine) (list []trouble) {
+func (w *World) machineTroubles(members []*machine) (list []Trouble) {
 	working, voting := 0, 0
 	for _, m := range members {
 		c, _ := m.process()
@@ -163,11 +163,11 @@ func (w *World) machineTroubles(members []*machine) (list []trouble) {
 
 		switch {
 		case c == nil:
-			list = append(list, trouble{NodeMissing, m.name})
+			list = append(list, Trouble{NodeMissing, m.name})
 		case isFull:
-			list = append(list, trouble{DiskIsFull, m.name})
+			list = append(list, Trouble{DiskIsFull, m.name})
 		case isStalled:
-			list = append(list, trouble{DiskIsStalled, m.name})
+			list = append(list, Trouble{DiskIsStalled, m.name})
 		case w.netFaults.isolates(m): // its clients' errors are the trouble
 		case m.nonVoter:
 			working++
@@ -178,18 +178,18 @@ func (w *World) machineTroubles(members []*machine) (list []trouble) {
 	}
 
 	if voting == 2 {
-		list = append(list, trouble{NoSpareVoter, ""})
+		list = append(list, Trouble{NoSpareVoter, ""})
 	}
 	for name, k := range w.checker.state().Keyspaces.All() {
 		if working < k.Replicas {
-			list = append(list, trouble{ReplicasMissing, name})
+			list = append(list, Trouble{ReplicasMissing, name})
 		}
 	}
 	return list
 }
 
 // groupTroubles returns the groups with too few instances on the machines.
-func (w *World) groupTroubles() (list []trouble) {
+func (w *World) groupTroubles() (list []Trouble) {
 	running := map[string]int{}
 	for _, m := range w.allMachines() {
 		for _, instance := range m.runningInstances() {
@@ -199,16 +199,16 @@ func (w *World) groupTroubles() (list []trouble) {
 
 	for _, g := range w.groups() {
 		if running[g.Name] < g.MinSize {
-			list = append(list, trouble{InstancesMissing, g.Name})
+			list = append(list, Trouble{InstancesMissing, g.Name})
 		}
 	}
 	return list
 }
 
 // String describes the trouble.
-func (t trouble) String() string {
-	if t.subject == "" {
-		return string(t.kind)
+func (t Trouble) String() string {
+	if t.Subject == "" {
+		return string(t.Kind)
 	}
-	return fmt.Sprintf("%s: %s", t.subject, t.kind)
+	return fmt.Sprintf("%s: %s", t.Subject, t.Kind)
 }

@@ -23,7 +23,8 @@ func TestWhichWarningNamesMissingInstances(t *testing.T) {
 			var r diagnosis.Result
 			r.Warnings = []client.StatusProblem{{Code: c.code, Name: c.group, Cause: client.ProblemRef{Code: c.cause}}}
 
-			if got := sim.IsNamedIn(sim.InstancesMissing, "web", r); got != c.want {
+			trouble := sim.Trouble{Kind: sim.InstancesMissing, Subject: "web"}
+			if got := trouble.IsNamedIn(r, "n1"); got != c.want {
 				t.Errorf("IsNamedIn = %t, want %t", got, c.want)
 			}
 		})

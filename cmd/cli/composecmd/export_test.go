@@ -1,3 +1,0 @@
-package composecmd
-
-var VariablesOf = variablesOf

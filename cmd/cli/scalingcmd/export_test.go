@@ -1,4 +1,0 @@
-package scalingcmd
-
-// IsUnderWay chooses the first line of `pool why`.
-var IsUnderWay = isUnderWay

@@ -1,4 +1,0 @@
-package remote
-
-// These convert a proxy's step for a diagnosis.
-var SampleOf, AddUnserved = sampleOf, addUnserved

@@ -1,3 +1,0 @@
-package harness
-
-var InstanceCgroups = instanceCgroups

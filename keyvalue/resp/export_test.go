@@ -1,8 +1,0 @@
-package resp
-
-// For tests.
-var (
-	AppendProblem = appendProblem
-	Encode        = encode
-	MovedError    = movedError
-)
