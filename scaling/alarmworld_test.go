@@ -92,7 +92,7 @@ func (w *alarmWorld) deliver() {
 		return
 	}
 
-	r := w.rollout()
+	r := w.view().rollout
 	for p, m := range w.alarmMeters {
 		if w.measured != w.comparison || m == nil {
 			if w.measured.New != w.comparison.New {
@@ -106,15 +106,15 @@ func (w *alarmWorld) deliver() {
 	}
 	w.measured = w.comparison
 
-	shards := w.State().ShardsOf(w.shardMap)
+	shards, concurrency := w.view().shards, w.group().Service.RouteByShard.Alarms.Concurrency
 	for _, key := range w.keys {
 		if !key.nextTry.IsZero() && !key.nextTry.After(w.now) {
-			w.advanceAlarm(key, shards[key.shard], r)
+			w.advanceAlarm(key, shards[key.shard], r, concurrency)
 		}
 	}
 }
 
-func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollout) {
+func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollout, concurrency int) {
 	if a := key.hung; a.Instance != "" {
 		hasTimedOut := w.clock()-a.Began >= requestTimeout
 		if hasTimedOut {
@@ -128,7 +128,7 @@ func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollo
 	}
 
 	owner := w.instance(shard.Owner)
-	if owner == nil || !owner.CanServe() || shard.Next != "" || w.hanging[owner.ID] >= w.group().Service.RouteByShard.Alarms.Concurrency {
+	if owner == nil || !owner.CanServe() || shard.Next != "" || w.hanging[owner.ID] >= concurrency {
 		return
 	}
 
@@ -167,7 +167,7 @@ func (w *alarmWorld) read(proxy int) *shardtrial.Reading {
 	}
 
 	inFlight := map[string]int{}
-	for _, i := range w.in(fsm.Running) {
+	for _, i := range w.view().running {
 		if i.Release() == w.comparison.New {
 			inFlight[i.ID] = w.hanging[i.ID]
 		}

@@ -24,6 +24,10 @@ type shardCoordinator struct {
 	// now is the world's time in this pass. The coordinator also reads it from another goroutine.
 	now         atomic.Pointer[time.Time]
 	hasProposed bool
+
+	// planned is the state before the last pass, and due is when the coordinator wants the next one.
+	planned *fsm.State
+	due     time.Time
 }
 
 func newShardCoordinator(w *world) *shardCoordinator {
@@ -47,8 +51,16 @@ func newShardCoordinator(w *world) *shardCoordinator {
 func (c *shardCoordinator) pass() bool {
 	c.now.Store(new(c.world.now))
 	c.hasProposed = false
+	c.planned = c.State()
 	c.resume()
 	return c.hasProposed
+}
+
+// passIfDue makes a pass if the state has changed or the coordinator's wait has ended.
+func (c *shardCoordinator) passIfDue() {
+	if c.State() != c.planned || !c.world.now.Before(c.due) {
+		c.pass()
+	}
 }
 
 func (c *shardCoordinator) State() *fsm.State { return c.world.State() }
@@ -60,8 +72,12 @@ func (c *shardCoordinator) Propose(_ context.Context, cmd fsm.Command) (fsm.Resu
 	return fsm.Result{}, nil
 }
 
-// Watch is where the coordinator waits between two passes.
-func (c *shardCoordinator) Watch(context.Context, uint64) iter.Seq2[fsm.ChangeSet, error] {
+// Watch is where the coordinator waits between two passes. The deadline of ctx is on the real clock, so a slow machine
+// shortens the wait, which only adds a pass.
+func (c *shardCoordinator) Watch(ctx context.Context, _ uint64) iter.Seq2[fsm.ChangeSet, error] {
+	deadline, _ := ctx.Deadline()
+	c.due = c.Now().Add(min(time.Until(deadline), time.Second))
+
 	return func(func(fsm.ChangeSet, error) bool) {
 		if !c.pause(struct{}{}) {
 			c.cancel()

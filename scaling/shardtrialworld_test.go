@@ -1,6 +1,7 @@
 package scaling_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -42,6 +43,7 @@ type routedWorld struct {
 	coordinator *shardCoordinator
 	rng         *rand.Rand
 	start       time.Time
+	lastView    routedView
 
 	// perStep is the number of requests in a step, and keys the number of keys that they have.
 	perStep, keys int
@@ -68,6 +70,16 @@ type routedWorld struct {
 	// firstHandover is when the deployed version first got a shard.
 	firstHandover time.Time
 	failures      int
+}
+
+// routedView holds the rows that each step reads. Most steps see the same state as the last one.
+type routedView struct {
+	state      *fsm.State
+	shards     []fsm.Shard
+	instances  map[string]*fsm.Instance
+	running    []*fsm.Instance
+	comparison fsm.Comparison
+	rollout    *fsm.Rollout
 }
 
 type keyedRequest struct {
@@ -146,10 +158,18 @@ func (w *routedWorld) finish(want fsm.RolloutState) {
 
 func (w *routedWorld) keyspace() *fsm.Keyspace { k, _ := w.State().Keyspaces.Get(w.shardMap); return k }
 
-func (w *routedWorld) instance(id string) *fsm.Instance {
-	i, _ := w.State().Instances.Get(id)
-	return i
+// view returns the rows of the current state. The caller must not change them.
+func (w *routedWorld) view() *routedView {
+	if s := w.State(); s != w.lastView.state {
+		w.lastView = routedView{
+			state: s, shards: s.ShardsOf(w.shardMap), instances: maps.Collect(s.Instances.All()), running: w.in(fsm.Running),
+			comparison: s.Comparison("web"), rollout: w.rollout(),
+		}
+	}
+	return &w.lastView
 }
+
+func (w *routedWorld) instance(id string) *fsm.Instance { return w.view().instances[id] }
 
 func (w *routedWorld) isBroken(id string) bool {
 	i := w.instance(id)
@@ -163,7 +183,7 @@ func (w *routedWorld) isInOutage() bool {
 // moveShards releases what was asked for in the last step, and plans. Nobody can save a shard during an outage.
 func (w *routedWorld) moveShards() {
 	release := fsm.ReleaseShards{Keyspace: w.shardMap}
-	for n, shard := range w.State().ShardsOf(w.shardMap) {
+	for n, shard := range w.view().shards {
 		if shard.Next != "" && !w.isBroken(shard.Owner) && !w.isInOutage() {
 			release.Shards = append(release.Shards, fsm.ReleasedShard{Shard: n, Epoch: shard.Epoch})
 		}
@@ -171,9 +191,9 @@ func (w *routedWorld) moveShards() {
 	if len(release.Shards) > 0 {
 		w.must(w.t, release)
 	}
-	w.coordinator.pass()
+	w.coordinator.passIfDue()
 
-	for n, shard := range w.State().ShardsOf(w.shardMap) {
+	for n, shard := range w.view().shards {
 		if shard.Owner == w.owners[n] || shard.Owner == "" {
 			continue
 		}
@@ -187,7 +207,7 @@ func (w *routedWorld) moveShards() {
 
 // ownedFor returns how long an instance has had its oldest shard, and whether it has any.
 func (w *routedWorld) ownedFor(id string) (longest time.Duration, isOwner bool) {
-	for _, shard := range w.State().ShardsOf(w.shardMap) {
+	for _, shard := range w.view().shards {
 		if shard.Owner == id {
 			longest, isOwner = max(longest, w.now.Sub(time.UnixMilli(int64(shard.Epoch)))), true
 		}
@@ -197,7 +217,7 @@ func (w *routedWorld) ownedFor(id string) (longest time.Duration, isOwner bool) 
 
 // checkTraffic reports the traffic checks of the versions that have one.
 func (w *routedWorld) checkTraffic() {
-	for _, i := range w.in(fsm.Running) {
+	for _, i := range w.view().running {
 		if i.Traffic == "" {
 			continue
 		}
@@ -239,9 +259,9 @@ func (w *routedWorld) clock() time.Duration { return w.now.Sub(w.start) }
 
 // followState does what a proxy does with a new plan.
 func (w *routedWorld) followState() {
-	c, r := w.State().Comparison("web"), w.rollout()
+	c, r := w.view().comparison, w.view().rollout
 	var serving [2]int
-	for _, i := range w.in(fsm.Running) {
+	for _, i := range w.view().running {
 		if i.Release() == c.New {
 			serving[0]++
 		} else {
@@ -255,7 +275,7 @@ func (w *routedWorld) followState() {
 			w.trials[p], w.meters[p] = w.trials[p].Renew(w.clock()), canary.NewMeter(c)
 		}
 		if r.IsHandedBack() {
-			w.trials[p].HandBack(w.clock(), r.HandBack.Since, slices.DeleteFunc(w.State().ShardsOf(w.shardMap), isOfOther))
+			w.trials[p].HandBack(w.clock(), r.HandBack.Since, slices.DeleteFunc(slices.Clone(w.view().shards), isOfOther))
 		}
 		if w.clock()%time.Second == trialStep {
 			w.meters[p].Reroute(w.clock(), serving[0], serving[1])
@@ -275,7 +295,7 @@ func (w *routedWorld) serveRequests() {
 		w.open = append(w.open, &keyedRequest{key: key, shard: shard, proxy: w.rng.IntN(numProxies), arrived: w.now})
 	}
 
-	shards := w.State().ShardsOf(w.shardMap)
+	shards := w.view().shards
 	behaviours := map[string]string{}
 	behaviourOf := func(id, key string) string {
 		if _, isKnown := behaviours[id]; !isKnown {
@@ -351,7 +371,7 @@ func (w *routedWorld) assess(f *canary.Finding) {
 	sum := &canary.Reading{Comparison: w.comparison}
 	for p := range numProxies {
 		inFlight := map[string]int{}
-		for _, i := range w.in(fsm.Running) {
+		for _, i := range w.view().running {
 			if i.Release() == w.comparison.New {
 				inFlight[i.ID] = 0
 			}
@@ -373,7 +393,7 @@ func (w *routedWorld) badOwnedUntil() (took time.Duration) {
 	bad := w.rollout().To
 	for began := w.now; !w.rollout().State.Terminal() && w.now.Sub(began) < 15*time.Minute; {
 		w.play(time.Second)
-		if slices.ContainsFunc(w.State().ShardsOf(w.shardMap), func(s fsm.Shard) bool { return w.instance(s.Owner).Release() == bad }) {
+		if slices.ContainsFunc(w.view().shards, func(s fsm.Shard) bool { return w.instance(s.Owner).Release() == bad }) {
 			took = w.now.Sub(w.firstHandover) + time.Second
 		}
 	}
