@@ -15,9 +15,9 @@ func withShortWatch(g *fsm.Group) { g.Update.Watch = new(fsm.Duration(45 * time.
 
 func TestAVersionThatFailsOnlyAlarmsOrOnlyClientsIsRolledBack(t *testing.T) {
 	for _, behaviour := range []string{failsAlarms, failsMostAlarms, hangsOnAlarms, returns500, hangs, refuses} {
-		for _, size := range []int{1, 3} {
+		for _, size := range tier.Pick([]int{1}, []int{1, 3}, []int{1, 3}) {
 			t.Run(fmt.Sprint(behaviour, ",size=", size), func(t *testing.T) {
-				for seed := range tier.Seeds(1, 10, 30) {
+				for seed := range tier.Seeds(1, 3, 30) {
 					w := newAlarmWorld(t, size, 1000, alarmPeriod, uint64(seed))
 					w.deploy(behaviour)
 					w.finish(fsm.RolloutRolledBack)
@@ -36,7 +36,7 @@ func TestGoodVersionsRollOutAlthoughSomeAlarmsAlwaysFail(t *testing.T) {
 			w.alwaysFails = func(key int) bool { return key < c.failing }
 			w.play(10 * time.Second)
 
-			for range tier.Seeds(2, 20, 20) {
+			for range tier.Seeds(1, 5, 20) {
 				w.deploy(good)
 				w.finish(fsm.RolloutSucceeded)
 				if r := w.rollout(); !r.JudgedFrom.Equal(r.StartedAt) {
@@ -52,7 +52,7 @@ func TestGoodVersionsRollOutAlthoughSomeAlarmsAlwaysFail(t *testing.T) {
 func TestAlarmsThatBeginToFailUnderBothVersionsHoldNoRollout(t *testing.T) {
 	for name, c := range map[string]struct{ keys, failing int }{"a tenth": {1000, 100}, "the only one": {1, 1}} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range tier.Seeds(2, 5, 30) {
+			for seed := range tier.Seeds(1, 3, 30) {
 				w := newAlarmWorld(t, 1, c.keys, 0, uint64(seed), withShortWatch)
 				w.alwaysFails = func(key int) bool { return key < c.failing }
 				w.deploy(good)
@@ -67,6 +67,7 @@ func TestAlarmsThatBeginToFailUnderBothVersionsHoldNoRollout(t *testing.T) {
 
 // The old version handles them all, so the second try has none.
 func TestAVersionThatFailsAlarmsWhichRingOnceIsRolledBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, keys := range []int{5, 30} {
 		w := newAlarmWorld(t, 1, keys, 0, 1)
 		w.deploy(failsAlarms)
@@ -102,6 +103,7 @@ func TestAVersionThatFailsTheOnlyKeysAlarmIsRolledBack(t *testing.T) {
 }
 
 func TestFailedWorkIsCalledByItsKind(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for kind, name := range map[string]string{"message": "messages", "task": "tasks", "result": "tasks", "close": "closing turns"} {
 		w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
 		w.kind = kind
@@ -112,6 +114,7 @@ func TestFailedWorkIsCalledByItsKind(t *testing.T) {
 }
 
 func TestAnOutageOfAlarmsRollsNothingBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, seconds := range []int{3, 6, 8, 10, 25, 60, 200} {
 		for seed := range tier.Seeds(1, 3, 20) {
 			t.Run(fmt.Sprint(seconds, "s,", seed), func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -152,6 +153,7 @@ func checkCooldowns(t *testing.T, s *fsm.State) {
 // with one whose leader stays: same changes of size, in the same order, and
 // never one twice.
 func TestFailoverChangesNothing(t *testing.T) {
+	tier.Require(t, tier.CI)
 	story := func(t *testing.T, reign time.Duration) (moves []string) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newFleet(t, group("web", 2, 2, 12))

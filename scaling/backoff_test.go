@@ -87,6 +87,7 @@ func (s *scene) play(d time.Duration, works bool) (launched []time.Duration, ful
 // TestTrials: a group that is held back tries one launch again and again, and
 // is complete soon after the cause is gone.
 func TestTrials(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for _, k := range []struct {
 		name   string

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -338,6 +339,7 @@ func TestANewSecretRepeatsNothing(t *testing.T) {
 }
 
 func TestAnEmptyVolumeIsFilledAgain(t *testing.T) {
+	tier.Require(t, tier.CI)
 	// The steps of an apply are sorted by name, so the seeder comes before its database or after it.
 	for _, name := range []string{"a-seed", "z-seed"} {
 		for _, isTask := range []bool{false, true} {

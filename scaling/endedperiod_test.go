@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -61,6 +62,7 @@ func sizesThrough(t *testing.T, steps [][]fsm.Command) (sizes, cause string) {
 }
 
 func TestChangingAScheduleEndsItsPeriod(t *testing.T) {
+	tier.Require(t, tier.CI)
 	type step = []fsm.Command
 	night, day := schedule("p", 0, new(0), ""), schedule("p", 6, nil, "")
 	remove := fsm.DeletePolicy{Group: "web", Policy: "p"}

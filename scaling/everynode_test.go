@@ -204,6 +204,7 @@ func TestEveryNodeInstanceStopsLastInADrain(t *testing.T) {
 // TestRandomEveryNode mixes what users and faults can do. In the end each node has one instance of
 // a good version, and the planner rests.
 func TestRandomEveryNode(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for seed := range tier.Seeds(4, 4, 20_000) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 41))

@@ -259,6 +259,7 @@ func TestFullFleets(t *testing.T) {
 
 // TestRareFleets plays histories that only one seed in thousands produces. TestCapacityRules proves that they still do.
 func TestRareFleets(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for name, seed := range map[string]int{
 		"a rollout displaces nothing for an old instance that it would not launch": 14843,
@@ -274,6 +275,7 @@ func TestRareFleets(t *testing.T) {
 
 // TestFullFleetsFindPlantedBugs proves that the oracle sees a breach of each invariant.
 func TestFullFleetsFindPlantedBugs(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	dropStops := func(cause string) func(*fullFleet, []fsm.Command) []fsm.Command {
 		return func(_ *fullFleet, list []fsm.Command) []fsm.Command {

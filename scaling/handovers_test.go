@@ -106,7 +106,7 @@ func (w *shardedWorld) wantBalanced(size int) {
 }
 
 func TestADeployHandsEachShardOverOnce(t *testing.T) {
-	for seed := range tier.Seeds(20, 20, 5000) {
+	for seed := range tier.Seeds(6, 20, 5000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 70))
 		size := 1 + rng.IntN(9)
 		shards := []int{1, 5, 10, 48, 90, 256}[rng.IntN(6)]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -105,6 +106,7 @@ func TestOneNodeHarmCostsFewRequestsInEveryPosition(t *testing.T) {
 }
 
 func TestOneNodeThatIsSickRollsNothingBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, startTime := range []time.Duration{0, 3 * time.Minute} {
 		t.Run(fmt.Sprint("starts take ", startTime), func(t *testing.T) {
 			forEachPosition(t, func(t *testing.T, prepare func(*world), position int) {

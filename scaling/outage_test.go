@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -194,6 +195,7 @@ func (w *world) runningOf(version int) int {
 }
 
 func TestADatabasesDeathInADeployStopsNoOldInstance(t *testing.T) {
+	tier.Require(t, tier.CI)
 	w := linkedWorld(t)
 	old := w.group().Version
 	w.deploy(good)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -37,6 +38,7 @@ func withIdleGroups(t *testing.T, groups int) *planCounter {
 }
 
 func TestAStreamOfChangesPlansNoMoreAmongManyGroups(t *testing.T) {
+	tier.Require(t, tier.CI)
 	planned := map[int]int64{}
 	for _, groups := range []int{200, 2000} {
 		synctest.Test(t, func(t *testing.T) {
@@ -57,6 +59,7 @@ func TestAStreamOfChangesPlansNoMoreAmongManyGroups(t *testing.T) {
 }
 
 func TestASingleChangeIsPlannedAtOnceAmongManyGroups(t *testing.T) {
+	tier.Require(t, tier.CI)
 	synctest.Test(t, func(t *testing.T) {
 		c := withIdleGroups(t, 2000)
 		c.must(t, fsm.SetDesired{Group: "g0", To: 1})
@@ -69,6 +72,7 @@ func TestASingleChangeIsPlannedAtOnceAmongManyGroups(t *testing.T) {
 }
 
 func TestThePauseAmongManyGroupsDelaysNoDeadline(t *testing.T) {
+	tier.Require(t, tier.CI)
 	synctest.Test(t, func(t *testing.T) {
 		c := withIdleGroups(t, 2000)
 		events := make(chan struct{}, 1)

@@ -248,7 +248,7 @@ func (s *scene) explain(after time.Duration) string {
 // TestRandomRollouts mixes everything that users and faults can do. In the end the group has
 // its size, of one good version.
 func TestRandomRollouts(t *testing.T) {
-	for seed := range tier.Seeds(10, 10, 20_000) {
+	for seed := range tier.Seeds(3, 10, 20_000) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 14))
 			u := []fsm.Update{{}, {}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, {MaxSurge: new(12)}, canarySteps, blueGreen, bothStages}[seed%8]

@@ -160,10 +160,7 @@ func (m runModel) probe() {
 // TestRunFirstInEveryOrder tries all orders of deploys, faults and answers, up to a depth.
 func TestRunFirstInEveryOrder(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
-	depth := 6
-	if tier.Includes(tier.Nightly) {
-		depth = 8
-	}
+	depth := tier.Pick(4, 6, 8)
 	m := runModel{t: t, s: fsm.NewState()}
 	m.apply(fsm.InitCluster{ID: "c"})
 	m.apply(fsm.RaiseLevel{To: fsm.LevelCanaries})

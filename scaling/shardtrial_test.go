@@ -9,11 +9,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// layouts are the sizes of groups, with their numbers of shards.
-var layouts = [][2]int{{1, 16}, {2, 16}, {6, 48}, {1, 1}, {3, 1}}
+// layouts returns the sizes of groups, with their numbers of shards.
+func layouts() [][2]int {
+	all := [][2]int{{2, 16}, {3, 1}, {1, 16}, {6, 48}, {1, 1}}
+	return tier.Pick(all[:2], all, all)
+}
 
 func inEachLayout(t *testing.T, name string, test func(t *testing.T, size, shards int)) {
-	for _, l := range layouts {
+	for _, l := range layouts() {
 		t.Run(fmt.Sprintf("%s,size=%d,shards=%d", name, l[0], l[1]), func(t *testing.T) { test(t, l[0], l[1]) })
 	}
 }
@@ -89,7 +92,7 @@ func TestABlueGreenVersionThatFailsItsKeysIsRolledBack(t *testing.T) {
 }
 
 func TestAGoodVersionGetsEachShardOnce(t *testing.T) {
-	for _, l := range append([][2]int{{3, 10}, {4, 2}, {9, 100}}, layouts...) {
+	for _, l := range append([][2]int{{3, 10}, {4, 2}, {9, 100}}, layouts()...) {
 		t.Run(fmt.Sprint(l), func(t *testing.T) {
 			w := newRoutedWorld(t, l[0], l[1], 1)
 			for range tier.Seeds(2, 2, 20) {
@@ -122,6 +125,7 @@ func TestAnOldOwnerStaysThroughTheBakeOfItsShards(t *testing.T) {
 }
 
 func TestAVersionMayLoadForAsLongAsRequestsWait(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, behaviour := range []string{loads, loadsUnfit} {
 		inEachLayout(t, behaviour, func(t *testing.T, size, shards int) {
 			w := newRoutedWorld(t, size, shards, 1, withShardWait(90*time.Second))
@@ -146,6 +150,7 @@ func TestARoughStartIsNoFailure(t *testing.T) {
 }
 
 func TestAnOutageOfBothVersionsRollsNothingBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, outage := range []string{returns500, hangs, refuses} {
 		inEachLayout(t, outage, func(t *testing.T, size, shards int) {
 			lengths := []int{3, 6, 7, 8, 10, 25, 33, 60, 100, 200}
@@ -195,6 +200,7 @@ func TestAnOutagePassesNoBadVersion(t *testing.T) {
 }
 
 func TestAUserMayResumeARolloutInWhichBothVersionsFail(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for size := 1; size <= 2; size++ {
 		w := newRoutedWorld(t, size, 16, 1, func(g *fsm.Group) { g.Update.Deadline = fsm.Duration(2 * time.Minute) })
 		w.deploy(good)
@@ -235,6 +241,7 @@ func TestOneBadKeyExcusesNoBadVersion(t *testing.T) {
 }
 
 func TestAMistypedTrafficCheckLeavesTheShardsWithTheOldVersion(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inEachLayout(t, neverPasses, func(t *testing.T, size, shards int) {
 		w := newRoutedWorld(t, size, shards, 1)
 		w.perStep = 1
@@ -353,6 +360,7 @@ func TestWithoutARollbackTheOldVersionKeepsTheShards(t *testing.T) {
 
 // TestRandomRolloutsOnShards mixes bad versions with all that users and faults can do. No wait for a shard may last for ever.
 func TestRandomRolloutsOnShards(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for seed := range tier.Seeds(8, 8, 300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newRoutedWorld(t, 12, []int{1, 5, 48}[seed%3], uint64(seed), func(g *fsm.Group) { g.Update.BlueGreen = seed%4 == 3 })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -378,6 +379,7 @@ func TestInstanceOutlastsItsOnlyNode(t *testing.T) {
 }
 
 func TestRolloutKeepsWhatOutlastsItsOnlyNode(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const size = 2
 	strategies := []fsm.Update{{}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, canarySteps, blueGreen}
 

@@ -195,6 +195,7 @@ func (w *world) checkWatch() {
 // TestRandomWatches adds arbitrary findings, kills for memory and new leaders to all that users and faults can do.
 // Every watch ends, only a comparison rolls back, and nothing returns by itself to a version that a watch has rejected.
 func TestRandomWatches(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for seed := range tier.Seeds(6, 6, 20_000) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) { walkWatches(t, seed) })
 	}
