@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // holdMessages lets the turns of messages take up to an hour, and keeps them in the program until release is called.
@@ -42,6 +43,7 @@ func (w *world) wantNoEffect(receiver string) {
 }
 
 func TestADiscardStopsARunningTurn(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		to            string
 		runsOn        time.Duration
@@ -95,6 +97,7 @@ func (unreachable) Release(context.Context, string, uint64, *entries.Batch) erro
 }
 
 func TestTheNextCommandFinishesAnInterruptedDiscard(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, c := range map[string]struct {
 		next durablekeys.Repair
 		want fsm.Kind

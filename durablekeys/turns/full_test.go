@@ -81,6 +81,7 @@ func TestAFullStoreDeliversMessagesThatAreAnswered(t *testing.T) {
 
 // In each round, one message stores a little more than it took, and another turns that value into the next two messages.
 func TestALoopThatGrowsStopsPastTheQuota(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	withWorld(t, func(t *testing.T, w *world) {
 		var rounds atomic.Int64
@@ -106,6 +107,7 @@ func TestALoopThatGrowsStopsPastTheQuota(t *testing.T) {
 
 // A message goes round on a disk that is full, and on which the log takes the free space.
 func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
+	tier.Require(t, tier.CI)
 	tier.SkipWithRaceDetector(t)
 	for _, c := range []struct {
 		name        string

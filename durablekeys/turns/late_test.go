@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
@@ -275,6 +276,7 @@ func TestNoErrorRefusesAnAcceptedRequest(t *testing.T) {
 
 // The entry has not heard of the deferral if the leader is lost, and all repeats reach the next one together.
 func TestWaitingRequestsOutlastAFullQueueAtTheNextLeader(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(_ *testing.T, w *world) {
 		large := fmt.Sprintf(`{"defer": true, "body": null, "unlessSet": %q}`, strings.Repeat("x", 900<<10))
 		var list []string
@@ -311,6 +313,7 @@ func TestAClientThatLeavesKeepsOnlyItsReceipt(t *testing.T) {
 }
 
 func TestWaitingRequestsHaveALimit(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		large := fmt.Sprintf(`{"defer": true, "body": null, "values": {"x": %q}}`, strings.Repeat("x", 1000))
 		var results []<-chan string
@@ -453,6 +456,7 @@ func TestAFullStoreAcceptsOnlySmallLateResponses(t *testing.T) {
 }
 
 func TestAFullStoreDrainsMessagesThatRespond(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, c := range []struct {
 		name           string
 		clients, bytes int

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // setters has, for each kind of scheduled work, the body of a request that gives its key such work for a time.
@@ -50,6 +51,20 @@ func forEachKind(t *testing.T, test func(*testing.T, *trial)) {
 		if !kind.IsTask { // which waits for no key, and has task_test.go
 			t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
 		}
+	}
+}
+
+// forSomeKinds is forEachKind for a slow test of the scheduler, which all kinds share. The ci tier takes alarms and
+// messages, and the nightly tier takes every kind.
+func forSomeKinds(t *testing.T, test func(*testing.T, *trial)) {
+	tier.Require(t, tier.CI)
+	if tier.Includes(tier.Nightly) {
+		forEachKind(t, test)
+		return
+	}
+
+	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindMessage} {
+		t.Run(kind, func(t *testing.T) { withKind(t, kind, test) })
 	}
 }
 
@@ -136,10 +151,10 @@ func prefixed(prefix string, count int) (keys []string) {
 func TestABusyKeysWorkWaitsOnlyForWhatCameBeforeIt(t *testing.T) {
 	for clients, turnTime := range map[int]time.Duration{6: 5 * time.Second, 8: 5 * time.Second, 70: 500 * time.Millisecond} {
 		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
-			forEachKind(t, func(_ *testing.T, w *trial) {
+			forSomeKinds(t, func(_ *testing.T, w *trial) {
 				due := w.schedule(11*time.Second, "lot")
 				w.takes(only(turnTime, isPost))
-				w.keepBusy("lot", clients, 2*time.Minute)
+				w.keepBusy("lot", clients, time.Minute)
 				w.wantWithin(time.Duration(clients)*turnTime, due, "lot")
 			})
 		})
@@ -148,7 +163,7 @@ func TestABusyKeysWorkWaitsOnlyForWhatCameBeforeIt(t *testing.T) {
 
 // The key is never free at the same moment as a slot.
 func TestABusyKeysWorkGetsASlotOfABusyOwner(t *testing.T) {
-	forEachKind(t, func(_ *testing.T, w *trial) {
+	forSomeKinds(t, func(_ *testing.T, w *trial) {
 		due := w.schedule(20*time.Second, "lot")
 		w.schedule(15*time.Second, prefixed("early", 4)...)
 		w.schedule(21*time.Second, numbers(100)...)
@@ -162,6 +177,7 @@ func TestABusyKeysWorkGetsASlotOfABusyOwner(t *testing.T) {
 }
 
 func TestBusyKeysDelayNoOtherKeysWork(t *testing.T) {
+	tier.Require(t, tier.CI)
 	forEachKind(t, func(_ *testing.T, w *trial) {
 		busy := prefixed("busy", 30)
 		w.schedule(5*time.Second, busy...)
@@ -206,7 +222,7 @@ func TestWorkThatRunsWithinItsTimeoutIsNotLate(t *testing.T) {
 }
 
 func TestASlowOwnerDelaysNoOtherOwnersWork(t *testing.T) {
-	forEachKind(t, func(t *testing.T, w *trial) {
+	forSomeKinds(t, func(t *testing.T, w *trial) {
 		w.addOwner()
 		isSlow := func(key string) bool { return entries.OwnerOf(w.State(), group, key).ID == "i1" }
 		w.takes(only(5*time.Second, func(run turn) bool { return run.Kind == w.kind && isSlow(run.Key) }))
@@ -221,7 +237,7 @@ func TestASlowOwnerDelaysNoOtherOwnersWork(t *testing.T) {
 }
 
 func TestWaitingWorkFollowsItsKeyToANewOwner(t *testing.T) {
-	forEachKind(t, func(t *testing.T, w *trial) {
+	forSomeKinds(t, func(t *testing.T, w *trial) {
 		w.takes(only(time.Hour, func(run turn) bool {
 			return run.Kind == w.kind && entries.OwnerOf(w.State(), group, run.Key).ID == "i1"
 		}))
@@ -236,6 +252,7 @@ func TestWaitingWorkFollowsItsKeyToANewOwner(t *testing.T) {
 
 // The proxy gives up after 30 s, but each handler keeps its worker for 50 s.
 func TestHandlersThatOverrunTheirTimeoutDoNotPileUp(t *testing.T) {
+	tier.Require(t, tier.CI)
 	forEachKind(t, func(t *testing.T, w *trial) {
 		w.takes(only(50*time.Second, func(run turn) bool { return run.Kind == w.kind }))
 		w.schedule(5*time.Second, numbers(60)...)
@@ -274,7 +291,7 @@ func hangs(run turn) bool { return !isPost(run) && strings.HasPrefix(run.Key, "m
 func TestWorkThatHasTimedOutLeavesASlotToOtherWork(t *testing.T) {
 	for _, count := range []int{60, 400} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
-			forEachKind(t, func(_ *testing.T, w *trial) {
+			forSomeKinds(t, func(_ *testing.T, w *trial) {
 				w.beforeRuns(func(_ context.Context, run turn) error {
 					if hangs(run) {
 						return fsm.Errorf(durablekeys.TimedOut, "", "", "no reply")
@@ -295,7 +312,7 @@ func TestWorkThatHasTimedOutLeavesASlotToOtherWork(t *testing.T) {
 func TestWorkThatHasTimedOutGetsASlotOfABusyOwner(t *testing.T) {
 	for _, clients := range []int{0, 2} {
 		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
-			forEachKind(t, func(_ *testing.T, w *trial) {
+			forSomeKinds(t, func(_ *testing.T, w *trial) {
 				w.beforeRuns(func(_ context.Context, run turn) error {
 					if hangs(run) {
 						return fsm.Errorf(durablekeys.TimedOut, "", "", "no reply")
@@ -324,6 +341,7 @@ func TestWorkThatHasTimedOutGetsASlotOfABusyOwner(t *testing.T) {
 // The other tests are about what only messages have: a sender that is not their key, and a backlog.
 
 func TestOneSendersHangingMessagesLeaveASlotToOthers(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, count := range []int{60, 1000} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			withKind(t, durablekeys.KindMessage, func(_ *testing.T, w *trial) {

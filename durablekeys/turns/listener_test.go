@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // chat is a program that does what an opening's header X-Reply, a frame or a request's body asks for, and lists who is present.
@@ -315,12 +316,13 @@ func TestAFrameDoesNotTakeEffectAfterItsListenersEnd(t *testing.T) {
 }
 
 func TestListenersOutlastChangesOfTheirShards(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, change := range map[string]func(w *world, other string){
-		"a killed leader": func(w *world, other string) { w.kill(other) },
-		"more shards":     func(w *world, _ string) { w.Reshard(data, fsm.Layout{Shards: 7}) },
-		"fewer shards":    func(w *world, _ string) { w.Reshard(data, fsm.Layout{Shards: 1}) },
-		"another owner":   func(w *world, _ string) { w.addOwner() },
-		"an idle hour":    func(*world, string) { pass(time.Hour) },
+		"a killed leader":  func(w *world, other string) { w.kill(other) },
+		"more shards":      func(w *world, _ string) { w.Reshard(data, fsm.Layout{Shards: 7}) },
+		"fewer shards":     func(w *world, _ string) { w.Reshard(data, fsm.Layout{Shards: 1}) },
+		"another owner":    func(w *world, _ string) { w.addOwner() },
+		"a long idle time": func(*world, string) { pass(tier.Pick(10*time.Minute, 10*time.Minute, time.Hour)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withChat(t, func(_ *testing.T, w *world, _ *chat) {
@@ -354,6 +356,7 @@ func TestListenersOutlastChangesOfTheirShards(t *testing.T) {
 }
 
 func TestIdleListenersCauseNoWrite(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withChat(t, func(_ *testing.T, w *world, _ *chat) {
 		w.open("a")
 		pass(10 * time.Minute)

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -190,6 +191,7 @@ func (w *world) deploy(old, next string, handles ...string) {
 }
 
 func TestOnlyAVersionWithoutListenersClosesThem(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withChat(t, func(_ *testing.T, w *world, _ *chat) {
 		s := w.open("a")
 		w.deploy("i1", "i2", fsm.HandlesListeners)

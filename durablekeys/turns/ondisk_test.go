@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -288,6 +289,7 @@ func TestLostLargeMessageHoldsOnlyItsPair(t *testing.T) {
 
 // A message takes no memory while it waits, but the task that its turn starts does.
 func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const keys, size = 100, 100_000
 	withWorld(t, func(t *testing.T, w *world) {
 		for _, n := range w.Nodes() {

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func (w *world) pause(key string) { w.repair(durablekeys.Repair{Key: key, Action: durablekeys.Pause}) }
@@ -69,7 +70,8 @@ func TestAPauseHoldsEveryKind(t *testing.T) {
 		w.wantCommitted("b", 1)
 
 		w.kill(w.leader("a"))
-		pass(time.Hour)
+		pass(3 * time.Minute) // retries reach their longest pause
+		w.skip(time.Hour)
 		w.wantCommitted("a", 0)
 
 		w.resume("a")
@@ -82,6 +84,7 @@ func TestAPauseHoldsEveryKind(t *testing.T) {
 }
 
 func TestAPauseStopsARunningTurn(t *testing.T) {
+	tier.Require(t, tier.CI)
 	forEachKind(t, func(t *testing.T, w *trial) {
 		w.takes(only(20*time.Second, func(run turn) bool { return run.Kind == w.kind }))
 		w.schedule(time.Second, "a")
@@ -99,6 +102,7 @@ func TestAPauseStopsARunningTurn(t *testing.T) {
 }
 
 func TestTheSendersOfAPausedKeyAskRarely(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.pause("b")
 		calls := make(chan string, 10_000)
@@ -181,7 +185,7 @@ func TestTheDocumentedCommandsEndALoop(t *testing.T) {
 	for name, other := range map[string]string{"of two keys": "b", "of one key": "a"} {
 		t.Run(name, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {
-				for round := range 50 {
+				for round := range tier.Seeds(2, 12, 50) {
 					// The commands come at every phase of the loop, and also faster than its turns.
 					random := rand.New(rand.NewPCG(uint64(round), 0))
 					upTo := func(most time.Duration) time.Duration { return time.Duration(random.Int64N(int64(most))) }

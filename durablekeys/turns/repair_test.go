@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/repair"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -193,6 +194,7 @@ func (w *world) crashOn(key, kind string, exits bool) (runs func() int) {
 }
 
 func TestWhatKeepsCrashingItsOwnersIsParked(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for kind, c := range map[string]struct {
 		body  func(key string) string
 		retry durablekeys.Action
@@ -255,6 +257,7 @@ func TestAnAlarmThatOnlyLosesItsConnectionIsNotParked(t *testing.T) {
 }
 
 func TestWhatAnOwnerSurvivesIsNotParked(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for kind, body := range map[string]string{"alarm": `{"alarm": 1}`, "message": send("a", "1")} {
 		t.Run(kind, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/repair"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -82,6 +83,7 @@ func (w *world) fill(key, body string, firstID int) (count int) {
 
 // A POST without an Idempotency-Key stores nothing, and responds with 50 KB. 50 visitors a second each post once.
 func TestDeliveredResponsesDoNotFillTheStore(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(_ *testing.T, w *world) {
 		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 4 })
 		for n := range 200 {
@@ -181,6 +183,7 @@ func TestANoticeDropsTheResponse(t *testing.T) {
 }
 
 func TestOneKeysReceiptsLeaveCapacityForOthers(t *testing.T) {
+	tier.Require(t, tier.CI)
 	quota := func(mebibytes int64) func(*world) {
 		return func(w *world) { w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = mebibytes }) }
 	}
@@ -224,6 +227,7 @@ func TestOneKeysReceiptsLeaveCapacityForOthers(t *testing.T) {
 }
 
 func TestAKeysShareOutlastsItsLeaderButNotItsReceipts(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 2 })
 		count := w.fill("a", page(1), 0) // more than one step can measure

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -222,6 +223,7 @@ func TestAMissingOwnerStopsOnlyItsOwnReceiptsFromAging(t *testing.T) {
 }
 
 func TestAnOverdueReceiptIsReplayedForADay(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.postAll([]string{"a", "b"}, page(5000))
 		w.serve(time.Minute)

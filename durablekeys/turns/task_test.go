@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // taskEntries are the letters of all entries of tasks.
@@ -165,6 +166,7 @@ func TestTasksRunSideBySideWithoutTheirKey(t *testing.T) {
 }
 
 func TestTimersRingBesideAThousandRunningTasks(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, keys := range []int{1, 1000} {
 		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
 			withKind(t, durablekeys.KindMessage, func(t *testing.T, w *trial) {
@@ -283,6 +285,7 @@ func TestALostRunBeginsAgainAndIsNoAttempt(t *testing.T) {
 }
 
 func TestAVersionWithoutTasksStartsAndGetsNone(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.pause("a")
 		w.post("a", `{"tasks": [{"attempts": 1}, {"name": "x"}]}`)
@@ -307,6 +310,7 @@ func TestAVersionWithoutTasksStartsAndGetsNone(t *testing.T) {
 }
 
 func TestAKeyAtItsLimitReplacesAResultWithATask(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(_ *testing.T, w *world) {
 		key := strings.Repeat("k", 1000)
 		w.pause(key)
@@ -347,6 +351,7 @@ func TestAFullStoreBeginsNoTaskWhileAResultWaits(t *testing.T) {
 
 // No store has admitted a result, so turns that keep theirs must not pass a quota for ever.
 func TestAFullStoreKeepsResultsOnlyUpToItsSecondLimit(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, then := range map[string]string{"the last turn": `[]`, "an exchange": `[{}]`} {
 		t.Run(name, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {
@@ -501,6 +506,7 @@ func TestAVersionOnTrialCannotUseUpTheLastAttempt(t *testing.T) {
 
 // The first run's node is cut off but not down. It then reports the failure of the last attempt, while the second run goes on.
 func TestASilentNodesRunIsTakenOverAndItsLateFailureIgnored(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.beforeRuns(func(ctx context.Context, run turn) error {
 			if !isTask(run) {
