@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 	"github.com/pacelinehq/paceline/sharding/aside"
@@ -239,6 +240,7 @@ func (w *large) wantNothingLost() {
 }
 
 func TestLostLargeValueFailsOnlyItsKey(t *testing.T) {
+	tier.Require(t, tier.CI)
 	rewritten := func(w *large, version string) []durablekeys.Value {
 		w.values["alice"] = largeValue("alice", version)
 		return set(0, "text", w.values["alice"]).Values

@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -95,6 +96,7 @@ func TestNewNodeIsReadyWithItsShare(t *testing.T) {
 }
 
 func TestUndrainedNodeIsReadyOnlyWithItsShards(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
 		withData(t, w)
 		w.Must(fsm.DrainNode{Node: "n3", Drain: true})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -147,6 +148,7 @@ func (l slowReplay) Replay(take func(at uint64, record []byte) error) error {
 }
 
 func TestShardWaitsWhileAnOpeningStoreMakesProgress(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const opening = 8 * time.Minute
 	for name, isStuck := range map[string]bool{"progress": false, "stuck": true} {
 		t.Run(name, func(t *testing.T) {
@@ -478,6 +480,7 @@ func TestBetterCopyIsSetAsideAfterItsLeaderRestarts(t *testing.T) {
 }
 
 func TestBetterCopyIsKeptWhileItsLeaderIsSilent(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
 		n2 := passOverCutOffNode(t, w)
 		held := w.held("n2").Bytes

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/storesearch"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -114,6 +115,7 @@ func (w onFiles) guardFiles(node string) (check func()) {
 }
 
 func TestFlippedBitsAreCorrected(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, damaged := range map[string][]string{
 		"three values": {valueMark("a"), valueMark("b"), valueMark("c")},
 		"the same bit": {valueMark("b"), valueMark("b"), valueMark("b")},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -187,6 +188,7 @@ func (d tiringDisk) Append(records [][]byte) error {
 }
 
 func TestAShortDiskDoesNotGrowWhileNoShardCanBeRewritten(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const live = 16 * mib
 	disk := boundedDisk{&storetest.Disk{SpareLog: 64 * mib}, &atomic.Int64{}}
 	disk.total.Store(1000 * mib)
@@ -212,6 +214,7 @@ func TestAShortDiskDoesNotGrowWhileNoShardCanBeRewritten(t *testing.T) {
 }
 
 func TestAnInterruptedRewriteOfLargeValuesResumes(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const live = 64 * mib
 	for name, garbage := range map[string]int{"an erasure": 0, "a compaction": 5 * live / 8} {
 		t.Run(name, func(t *testing.T) {

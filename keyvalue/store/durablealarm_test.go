@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 	"github.com/pacelinehq/paceline/sharding"
@@ -242,6 +243,7 @@ func TestOverdueAlarmsThatMustWaitAreNotPolled(t *testing.T) {
 }
 
 func TestAlarmsSurviveChanges(t *testing.T) {
+	tier.Require(t, tier.CI)
 	events := map[string]func(*bells){
 		"leader change": func(b *bells) {
 			b.stops["n2"]()

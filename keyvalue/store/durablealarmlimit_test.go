@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -78,6 +79,7 @@ func inEachDataLayout(t *testing.T, test func(*testing.T, *bells)) {
 }
 
 func TestEachOwnerGetsFourAlarmsAtATime(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inEachDataLayout(t, func(t *testing.T, b *bells) {
 		w := b.work(always(2 * time.Second))
 		b.setAll(100, 5*time.Second)
@@ -96,6 +98,7 @@ func TestEachOwnerGetsFourAlarmsAtATime(t *testing.T) {
 }
 
 func TestAnOwnerWithoutCapacityDelaysNoOtherOwnersAlarms(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inEachDataLayout(t, func(t *testing.T, b *bells) {
 		b.work(func(c durablekeys.Caller) time.Duration {
 			if c.Instance == "i1" {
@@ -216,6 +219,7 @@ func TestTheAlarmsOfAnOwnerThatHasEndedWaitForTheNextOnesCapacity(t *testing.T) 
 }
 
 func TestAnAlarmMayTakeAsLongAsItsTimeout(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		b.limit(fsm.Alarms{Timeout: fsm.Duration(time.Hour)})
 		b.work(always(16 * time.Minute))

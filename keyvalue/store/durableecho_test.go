@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/keyserver"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // asOwner is the storage of a node for the owner of a key, whichever instance asks.
@@ -79,6 +80,7 @@ func (s textState) escaped() []byte {
 }
 
 func TestAWriteAcceptsTheLargestReads(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const nameAndQuotes = len(`0000""`)
 	for name, c := range map[string]struct {
 		key, text string

@@ -208,6 +208,7 @@ func TestErasedValuesLeaveTheFiles(t *testing.T) {
 }
 
 func TestErasureAfterChanges(t *testing.T) {
+	tier.Require(t, tier.CI)
 	events := map[string]func(erasing){
 		"other kinds of keyspaces share the log": func(w erasing) {
 			for _, k := range []fsm.Keyspace{{Name: "multi", Shards: 2, Replication: fsm.Multi}, {Name: "cache", Shards: 2, InMemory: true}} {

@@ -51,7 +51,7 @@ func TestFreeze(t *testing.T) {
 		if got := text(frozen[0]); got != "{k}a=old {k}b=short " {
 			t.Errorf("it has %q", got)
 		}
-		time.Sleep(time.Hour) //archtest:ok virtual time
+		time.Sleep(2 * time.Minute) //archtest:ok virtual time, in which {k}b expires
 		if got := text(freeze(shards)[0]); got != "{k}a=new {k}c=new " {
 			t.Errorf("later it has %q", got)
 		}

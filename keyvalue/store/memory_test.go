@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -52,6 +53,7 @@ func TestRecoverInMemory(t *testing.T) {
 
 // TestNewLeaderLives loses all replicas of a shard in memory: it begins anew on a node that is up.
 func TestNewLeaderLives(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inWorld(t, 3, fsm.Keyspace{Name: "carts", Shards: shards, InMemory: true}, func(t *testing.T, w *storetest.World) {
 		putAll(t, w, "n1", "carts", 50)
 		w.Until("all", func() bool { return settled(w, "carts", "n1") })

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -192,6 +193,7 @@ func TestReshardFailsNoRequest(t *testing.T) {
 }
 
 func TestReshardSurvivesKills(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for seed := range uint64(3) {
 		underLoad(t, orders, true, func(t *testing.T, w *storetest.World) {
 			random := rand.New(rand.NewPCG(seed, 0))
@@ -337,6 +339,7 @@ func TestReshardFollowsNewReplicas(t *testing.T) {
 }
 
 func TestReshardEndsWithItsLastReplica(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
 		resume := stallSwitch(t, w)
 		defer resume()

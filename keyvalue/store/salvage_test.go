@@ -90,6 +90,7 @@ func (w onFiles) salvage(acceptLoss bool) store.Salvage {
 }
 
 func TestSalvageJoinsLogsWithHolesApart(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, level := range []int{fsm.LevelProducts, fsm.NewestLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			withFilesAt(t, level, 3, func(t *testing.T, w onFiles) {

@@ -20,8 +20,9 @@ import (
 // Each seed writes and deletes keys through restarts and rewrites of the logs, and zeroes random sectors on every node. Every other
 // one also destroys one write on all nodes.
 func TestSalvageLosesNothingInSilence(t *testing.T) {
+	tier.Require(t, tier.CI)
 	wholeShards := 0
-	seeds := tier.Seeds(2, 10, 200)
+	seeds := tier.Seeds(6, 6, 200)
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFiles(t, 3, func(t *testing.T, w onFiles) {

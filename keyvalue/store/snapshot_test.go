@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -30,7 +31,7 @@ func TestReadShardWaitsForAMultiCopyThatWasAway(t *testing.T) {
 
 		disk := w.Kill("n3")
 		putAll(t, w, "n1", "carts", 50)
-		time.Sleep(time.Hour) //archtest:ok virtual time
+		time.Sleep(tier.Pick(time.Minute, 15*time.Minute, time.Hour)) //archtest:ok virtual time
 
 		back := w.Start("n3", disk)
 		back.Transfer.Store(new(func(int) { time.Sleep(100 * time.Millisecond) })) //archtest:ok virtual time

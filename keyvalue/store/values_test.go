@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -194,6 +195,7 @@ func TestLargeValuesMeetTheLimitsThatCountThem(t *testing.T) {
 }
 
 func TestLargeValuesSurvive(t *testing.T) {
+	tier.Require(t, tier.CI)
 	events := map[string]func(*large){
 		"a power cut": (*large).restartAll,
 		"cleaning": func(w *large) {
