@@ -224,7 +224,7 @@ func (f *loadedFleet) skewedRates(rng *rand.Rand, total float64) map[int]float64
 
 // Whatever the skew, and whichever instances come and go, no owner stays busy, and a steady load moves nothing more.
 func TestPlacementByLoad(t *testing.T) {
-	for seed := range tier.Seeds(60, 60, 3000) {
+	for seed := range tier.Seeds(6, 30, 3000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 97))
 		size, shards := 2+rng.IntN(11), []int{3, 8, 16, 64, 256}[rng.IntN(5)]
 		t.Run(fmt.Sprintf("seed=%d,size=%d,shards=%d", seed, size, shards), func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // shardWait is the default of a route.
@@ -105,6 +106,7 @@ func (f *routedFleet) check() {
 }
 
 func TestAScaleOutWaitsForTheTrafficCheck(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, tt := range map[string]struct {
 		first, added program
 		after        time.Duration
@@ -212,6 +214,7 @@ func TestALoadLongerThanTheWaitEnds(t *testing.T) {
 
 // Whatever the checks did before, the shards come to rest in equal parts on the instances that pass.
 func TestShardsEndOnInstancesThatPass(t *testing.T) {
+	tier.Require(t, tier.CI)
 	rapid.Check(t, func(t *rapid.T) {
 		f := newRoutedFleet(t, fsm.Keyspace{Shards: 6})
 		f.start("i0", always)

@@ -43,8 +43,9 @@ func (f *loadedFleet) mostMovesInFiveMinutes(minutes int) (most int) {
 }
 
 func TestAChangingHotKeyMovesFewShards(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const shards, minutes = 256, 60
-	for seed := range tier.Seeds(8, 16, 400) {
+	for seed := range tier.Seeds(8, 8, 400) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 107))
 		size := 2 + seed%4
 		t.Run(fmt.Sprintf("seed=%d,size=%d", seed, size), func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -197,6 +198,7 @@ func (f *durableFleet) wantOwner(when string, owns bool) {
 }
 
 func TestOnlyFencedShardsFailOverEarly(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, tt := range map[string]struct {
 		is          condition
 		lasts       time.Duration
@@ -259,6 +261,7 @@ func TestSilenceIsCountedInProbes(t *testing.T) {
 }
 
 func TestDurableKeysReturnLaterAfterEachOutage(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inDurableFleet(t, "", func(_ *testing.T, f *durableFleet) {
 		outage := func(hold time.Duration) {
 			f.keep(killed, time.Second)

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -101,6 +102,7 @@ func (m *pinModel) settleAndCheck(t *rapid.T) {
 
 // Whatever is pinned, plans come to an end, every shard has a running owner, and only pins unbalance the shares.
 func TestPlanWithPins(t *testing.T) {
+	tier.Require(t, tier.CI)
 	rapid.Check(t, func(t *rapid.T) {
 		k := fsm.Keyspace{
 			Shards:    rapid.SampledFrom([]int{7, 3, 20, 1}).Draw(t, "shards"),

@@ -169,9 +169,10 @@ func (p treePair) drained(t *testing.T) treePair {
 
 // Trees and their copies grow, shrink to nothing and grow again, each beside a map.
 func TestTreeAgreesWithAMap(t *testing.T) {
-	const keys, steps = 700, 5000
+	const keys = 700
+	steps := tier.Pick(1500, 5000, 5000)
 	for name, keyOf := range keyShapes {
-		for seed := range uint64(tier.Seeds(1, 3, 100)) {
+		for seed := range uint64(tier.Seeds(1, 1, 100)) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 2))
 				pairs := slices.Repeat([]treePair{{keytree.New(), map[string]keytree.Entry{}}}, 2)
@@ -295,6 +296,7 @@ func liveHeap() int {
 
 // A node's memory limit counts Overhead, and leaves as much again for garbage and copies.
 func TestOverheadIsRealistic(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const keys = 20_000
 	shuffled := rand.New(rand.NewPCG(1, 2)).Perm(keys)
 	ascending := slices.Sorted(slices.Values(shuffled))

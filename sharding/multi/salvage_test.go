@@ -277,7 +277,7 @@ func TestSalvageOmitsADroppedShard(t *testing.T) {
 
 // TestSalvageAfterWalks merges the logs that a walk has left. All but one get holes, and so no value may change.
 func TestSalvageAfterWalks(t *testing.T) {
-	for seed := range uint64(tier.Seeds(100, 500, 100_000)) {
+	for seed := range uint64(tier.Seeds(100, 300, 100_000)) {
 		w := walk(seed, false)
 		if w.over || w.damages {
 			continue

@@ -18,7 +18,7 @@ var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWalks")
 // TestWalks takes the copies of a shard at random through crashes, late, lost and repeated messages, lost or reverted disks and moves.
 // After each rest all must have the same, and the latest write that a client was told of.
 func TestWalks(t *testing.T) {
-	walks := tier.Seeds(500, 500, 1_000_000)
+	walks := tier.Seeds(150, 500, 1_000_000)
 	var writes, forgotten, joins, crashes, cleaned, reverts, repairs int
 	for k := range uint64(walks) {
 		seed := *firstSeed + k

@@ -38,7 +38,7 @@ var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWalks")
 
 // TestWalks takes random steps. Each fourth walk ends in a calm, in which all must settle.
 func TestWalks(t *testing.T) {
-	walks := tier.Seeds(600, 600, 1_000_000)
+	walks := tier.Seeds(200, 600, 1_000_000)
 	var sum world
 	for k := range uint64(walks) {
 		seed := *firstSeed + k

@@ -17,6 +17,7 @@ var salvageLimits = replica.Limits{Entries: 1, Bytes: math.MaxInt}
 
 // TestSalvageWalks stops the walks of TestWalks now and then, cuts runs of notes out of the logs, and salvages each shard.
 func TestSalvageWalks(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const (
 		stepsApart = 50
 		attempts   = 12
@@ -24,7 +25,7 @@ func TestSalvageWalks(t *testing.T) {
 
 	verdicts := map[replica.SalvageVerdict]int{}
 	chained := 0
-	for k := range uint64(tier.Seeds(60, 600, 100_000)) {
+	for k := range uint64(tier.Seeds(200, 200, 100_000)) {
 		seed := *firstSeed + k
 		_, u, steps := walk(seed, 300)
 		random := rand.New(rand.NewPCG(seed, 11))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis/flapping"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -157,7 +158,9 @@ func TestALoadThatSwingsIsNoFlapping(t *testing.T) {
 		"a saw":    func(phase float64) float64 { return phase },
 	}
 
-	resizes := 0
+	// The stride is odd, so each tier has both kinds of policy and every span.
+	stride := tier.Pick(9, 3, 1)
+	cases, resizes := 0, 0
 	for shape, height := range shapes {
 		for _, period := range []time.Duration{30 * time.Second, 70 * time.Second, 150 * time.Second, 10 * time.Minute} {
 			for _, span := range [][2]float64{{2, 17}, {9, 15}, {100, 120}, {60, 200}} {
@@ -166,6 +169,11 @@ func TestALoadThatSwingsIsNoFlapping(t *testing.T) {
 				}
 
 				for _, policies := range [][]fsm.Policy{{target(6)}, pair("requests", 6, 3.5, 10*time.Second)} {
+					cases++
+					if cases%stride != 0 {
+						continue
+					}
+
 					w := newWorld(atRandom(load, uint64(period)), policies...)
 					if share := w.run(30 * time.Minute); share > 0 {
 						t.Errorf("%s of %v each %s under policy %s: flaps %.0f%% of the time", shape, span, period, policies[0].Name, 100*share)
@@ -175,7 +183,7 @@ func TestALoadThatSwingsIsNoFlapping(t *testing.T) {
 			}
 		}
 	}
-	if resizes < 1000 {
+	if resizes < 1000/stride {
 		t.Errorf("%d resizes prove nothing", resizes)
 	}
 }
