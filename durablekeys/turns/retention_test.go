@@ -104,6 +104,7 @@ func (w *world) endure() {
 }
 
 func TestARepeatCountsOnceAfterAnOutage(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, outage := range map[string]func(*world){
 		"all nodes are off": func(w *world) {
 			for _, n := range w.nodes {
@@ -264,6 +265,7 @@ func TestALateResponseReachesItsReceiptAfterAnOutage(t *testing.T) {
 }
 
 func TestOverdueReceiptsTakeATenthAtMost(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const batches = 6
 	for name, c := range map[string]struct {
 		limit func(*world)

@@ -242,6 +242,7 @@ func TestARunThatNoOwnerHasGotIsNoAttempt(t *testing.T) {
 }
 
 func TestRunsOutlastAReshardAndItsNewLeaders(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.setTaskConcurrency(300)
 		release := w.holdRuns(isTask)
@@ -328,6 +329,7 @@ func TestAKeyAtItsLimitReplacesAResultWithATask(t *testing.T) {
 }
 
 func TestAFullStoreBeginsNoTaskWhileAResultWaits(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		w.Reshard(data, fsm.Layout{Shards: 1})
 		pass(10 * time.Second)
@@ -472,6 +474,7 @@ func TestALostConnectionIsAnAttemptUnlessItsOwnerWasStopped(t *testing.T) {
 }
 
 func TestAVersionOnTrialCannotUseUpTheLastAttempt(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withWorld(t, func(t *testing.T, w *world) {
 		endRollout := func() {
 			w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})

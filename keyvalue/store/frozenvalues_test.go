@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -206,6 +207,7 @@ func TestFrozenLargeValueThatIsLostFailsItsReader(t *testing.T) {
 }
 
 func TestCopyOfLargeValuesHoldsTheLogUnlessTheDiskIsPressed(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for name, isPressed := range map[string]bool{"free": false, "pressed": true} {
 		t.Run(name, func(t *testing.T) {
 			disk := &storetest.Disk{SpareLog: 1, FreeBytes: new(atomic.Int64)}

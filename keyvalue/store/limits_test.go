@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -162,6 +163,7 @@ func TestSweepKeepsUp(t *testing.T) {
 
 // TestAbsentReplicaLearnsOfDeletions deletes keys while a node is down, for a time within the retention and for one beyond it.
 func TestAbsentReplicaLearnsOfDeletions(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for away, keepsTombstones := range map[time.Duration]bool{time.Minute: true, 11 * time.Minute: false} {
 		withLimits(t, kinds["disk"], []int64{0, 0, 0}, func(t *testing.T, w limited) {
 			w.write("orders", "kept", 20, 0)
@@ -234,6 +236,7 @@ func TestFullestReplicaAdmitsWrites(t *testing.T) {
 
 // TestSmallKeyspacesGrowOnAFullNode fills a follower and a leader with one keyspace, and then their reserve with others.
 func TestSmallKeyspacesGrowOnAFullNode(t *testing.T) {
+	tier.Require(t, tier.CI)
 	const limit = 10 * mib
 	for _, limits := range [][]int64{{limit}, {0, 0, limit}} {
 		forAllKinds(t, limits, func(t *testing.T, w limited) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -136,6 +137,7 @@ func TestCommitRefusesAStagedShardThatBeganAnew(t *testing.T) {
 }
 
 func TestReadShardIsOfOneMoment(t *testing.T) {
+	tier.Require(t, tier.CI)
 	inWorld(t, 3, oneRange, func(t *testing.T, w *storetest.World) {
 		n := w.Nodes()["n1"]
 		putEach := func(letter string) {

@@ -162,6 +162,7 @@ func TestSalvageAfterASplit(t *testing.T) {
 }
 
 func TestSalvageReportsAWriteWithoutAGoodCopy(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.cutPowerWithHoles("b", "b", "b")
 		oldEpoch := w.owner("a").Epoch
@@ -349,6 +350,7 @@ func TestSalvageSurvivesTheDeathOfASource(t *testing.T) {
 }
 
 func TestSalvageOfMultiShardsAsksFirst(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: 4, Replication: fsm.Multi}})
 		w.Until("the shards are there", func() bool { return settled(w.World, "carts", "n1") })
@@ -461,6 +463,7 @@ func (w onFiles) aloneIn(key string) uint64 {
 }
 
 func TestSalvageDoubtsALogThatSpansALostHistory(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.save("early")
 		w.CutPower()
@@ -481,6 +484,7 @@ func TestSalvageDoubtsALogThatSpansALostHistory(t *testing.T) {
 
 // A loss that is not counted shows no change in its numbers when it grows.
 func TestSalvageAsksAgainAfterANewHole(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withFiles(t, 1, func(t *testing.T, w onFiles) {
 		free := limitSpace(w, "n1")
 		w.save("early")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -203,6 +204,7 @@ func (w *slowWorld) wantWritten(node string) {
 }
 
 func TestSlowReplicaIsLeftOutUntilItIsFast(t *testing.T) {
+	tier.Require(t, tier.CI)
 	for _, delay := range []time.Duration{120 * time.Millisecond, slowSync, 700 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
 			withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
@@ -230,6 +232,7 @@ func TestSlowReplicaIsLeftOutUntilItIsFast(t *testing.T) {
 
 // The other stores lead no shard with writes, so they know only what the slow one tells them.
 func TestSlowLeaderOfABusyShardHandsOver(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withDelayedDisks(t, orders, func(t *testing.T, w *slowWorld) {
 		stop := w.load("n1", w.keysLedBy("n3", 1), 150*time.Millisecond)
 		defer stop()
@@ -286,6 +289,7 @@ func TestSlowReplicaReturnsWhenItIsNeeded(t *testing.T) {
 }
 
 func TestNoReplicaIsLeftOut(t *testing.T) {
+	tier.Require(t, tier.CI)
 	all := []string{"n1", "n2", "n3"}
 	for name, tc := range map[string]struct {
 		replicas, minInSync int

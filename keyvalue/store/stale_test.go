@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
@@ -168,6 +169,7 @@ func TestReturningNodeThatWasCutOffKeepsItsReplicas(t *testing.T) {
 }
 
 func TestReturningNodeGetsFullCopiesIfDeletionsAreForgotten(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withAbsence(t, orders, 3, func(_ *testing.T, a absence) {
 		disk := a.leave()
 		a.delete("gone", deletedKeys)
@@ -218,6 +220,7 @@ func TestReturningNodeIsKilledWhileItCatchesUp(t *testing.T) {
 }
 
 func TestReturningNodeOfFiveGetsItsOwnShardsBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withAbsence(t, orders, 5, func(t *testing.T, a absence) {
 		disk := a.leave()
 		a.overwrite()
@@ -230,6 +233,7 @@ func TestReturningNodeOfFiveGetsItsOwnShardsBack(t *testing.T) {
 
 // The shards are complete again on the other nodes, which therefore forget deletions within seconds.
 func TestReturningNodeOfFiveBringsNoDeletedKeyBack(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withAbsence(t, orders, 5, func(_ *testing.T, a absence) {
 		disk := a.leave()
 		a.delete("gone", deletedKeys)
@@ -313,6 +317,7 @@ func TestStaleReplicasYieldToAFullDisk(t *testing.T) {
 
 // The copies are slow here, so that sweeps find stale replicas which the plans have given back.
 func TestStaleReplicasThatArePlannedYieldOnlyToAFullNode(t *testing.T) {
+	tier.Require(t, tier.CI)
 	skipWithEveryValue(t)
 	for percent, wantsDrop := range map[int64]bool{85: false, 97: true} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {

@@ -244,6 +244,7 @@ func TestLargeValuesSurvive(t *testing.T) {
 
 // The shards get more writes during their rewrites than their histories keep.
 func TestLargeValuesSurviveWritesDuringASlowRewrite(t *testing.T) {
+	tier.Require(t, tier.CI)
 	withLargeValues(t, []*storetest.Disk{{}}, func(_ *testing.T, w *large) {
 		w.disks[0].Spoil("first", storetest.ReadFault{Delay: time.Second})
 		w.force("first")
