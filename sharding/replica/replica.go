@@ -288,7 +288,7 @@ func (r *Replica) build(m *Message) (isTaken bool) {
 		return false
 	}
 	if !r.mayCount(m) {
-		r.rejectCopy(m)
+		r.rejectCopy()
 		return false
 	}
 	r.change(Change{kind: count, epoch: m.epoch})

@@ -53,7 +53,6 @@ var rules = []fsmtest.Rule{
 	{Name: "a copy on a retained table needs the leader's digest", File: "stale.go", With: "return last.forgot == r.next.digest()", Without: "return true"},
 	{Name: "the last message of a copy has a digest", File: "digest.go", With: "case m.last:", Without: "case false:"},
 	{Name: "that digest leaves out later entries", File: "digest.go", With: "t.clone(m.upTo).digest()", Without: "t.digest()"},
-	{Name: "a copy without a digest is rejected only once", File: "stale.go", With: "r.DropStale()", Without: ""},
 	{Name: "a full copy of several rounds needs no digest", File: "stale.go", With: " || r.check.isSuperseded:", Without: ":"},
 	{Name: "a table that differs is set aside", File: "stale.go", With: "r.check.aside = r.table.clone(r.table.high())", Without: "r.check.isSuperseded = true"},
 	{Name: "a table that a leap has passed over does not become stale", File: "stale.go", With: " && r.yieldTo(leap)", Without: ""},

@@ -12,7 +12,7 @@ import (
 //
 //	retained ─ KeepStale ─► stale ─┬─ a copy on top of it has the leader's digest ─► the copy counts
 //	                               ├─ the copy has another digest ─► set aside ─► a copy from nothing
-//	                               └─ DropStale, no digest, a copy from nothing, or a recovery ─► deleted
+//	                               └─ DropStale, a copy from nothing, or a recovery ─► deleted
 
 // Retain keeps a table that a row has left out until [Replica.Release] or [Replica.KeepStale]. A store whose node was
 // declared down calls it before [Replica.See].
@@ -61,15 +61,12 @@ func (r *Replica) mayCount(last *Message) bool {
 	return last.forgot == r.next.digest()
 }
 
-// rejectCopy abandons a copy that may not count, and has the next one begin with nothing. A table that is known to differ may
-// have writes that the leader has lost, so it is set aside first.
-func (r *Replica) rejectCopy(last *Message) {
+// rejectCopy abandons a copy that may not count, and has the next one begin with nothing. The table differs, so it may
+// have writes that the leader has lost, and is set aside first.
+func (r *Replica) rejectCopy() {
 	r.follower, r.next = follower{}, nil
 
-	switch {
-	case last.forgot == 0:
-		r.DropStale()
-	case r.check.aside == nil:
+	if r.check.aside == nil {
 		r.check.aside = r.table.clone(r.table.high())
 		r.check.cause = cause{mayHaveHoles: true}
 	}
