@@ -55,8 +55,8 @@ func (s *scene) wait(d time.Duration) {
 }
 
 // play makes a pass every second for some time. What it launches fails at
-// once, or runs and is healthy. It returns when instances were launched, and
-// when the group first had all that it wants.
+// once, or runs and is healthy. It returns when instances were launched, except
+// to rebalance, and when the group first had all that it wants.
 func (s *scene) play(d time.Duration, works bool) (launched []time.Duration, full time.Duration) {
 	s.t.Helper()
 	end := fsm.InstanceReport{State: fsm.Failed}
@@ -67,8 +67,12 @@ func (s *scene) play(d time.Duration, works bool) (launched []time.Duration, ful
 	for after := time.Second; after <= d; after += time.Second {
 		now := begin.Add(after)
 		p := scaling.Planner{Term: 1, NewID: s.id}.Plan(s.State(), now)
-		for range p.Groups[0].Launches {
-			launched = append(launched, after)
+		for _, command := range p.Commands() {
+			if c, is := command.(fsm.LaunchInstances); is && c.Moves == "" {
+				for range c.Launches {
+					launched = append(launched, after)
+				}
+			}
 		}
 		s.at(now, p.Commands()...)
 		for _, i := range s.in(fsm.Planned) {
@@ -112,7 +116,7 @@ func TestTrials(t *testing.T) {
 			if longest > k.gap+time.Second {
 				t.Errorf("%s without a launch, want %s", longest, k.gap)
 			}
-			launched, full := s.play(3*time.Minute, true)
+			launched, full := s.play(6*time.Minute, true)
 			if len(launched) != 5 || launched[0] > k.first || full > k.all {
 				t.Errorf("launched after %v, want the first within %s and all within %s", launched, k.first, k.all)
 			}

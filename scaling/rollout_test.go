@@ -439,6 +439,37 @@ func TestInstancesSpreadAgain(t *testing.T) {
 	w.want("most active", w.most, 7)
 }
 
+// An update that began before there were rollouts has no row.
+func TestUpdateWithoutARolloutFinishes(t *testing.T) {
+	for name, isHalfway := range map[string]bool{"nothing is launched yet": false, "one new instance runs": true} {
+		t.Run(name, func(t *testing.T) {
+			w := &world{scene: &scene{cluster: newClusterAt(fsm.LevelAudit), t: t, id: newIDs()}, behaves: map[int]string{}}
+			w.now, w.Clock = w.State().Time(), func() time.Time { return w.now }
+			launchOn := func(node string) {
+				w.must(t, fsm.LaunchInstances{Group: "web", Term: fsmtest.Term, Launches: []fsm.Launch{{ID: w.id(), Node: node}}})
+				w.scene.settle()
+			}
+			w.fleet(t)
+			w.must(t, group("web", 2, 0, 3))
+			launchOn("n1")
+			launchOn("n2")
+			w.deploy(good)
+			if isHalfway {
+				launchOn("n3")
+			}
+			w.want("rollouts", w.State().Rollouts.Len(), 0)
+
+			w.must(t, fsm.RaiseLevel{To: fsm.NewestLevel})
+			w.run(time.Minute)
+			w.serving(map[int]int{2: 2})
+
+			w.deploy(exits)
+			w.until(fsm.RolloutRolledBack)
+			w.serving(map[int]int{2: 2})
+		})
+	}
+}
+
 func TestRolloutRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "bake", File: "internal/group/group.go", With: " && !g.Now.Before(ServingSince(i).Add(g.BakeTime()))", Without: ""},

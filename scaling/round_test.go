@@ -118,6 +118,31 @@ func TestReplayWithAQueue(t *testing.T) {
 	})
 }
 
+// Before rounds, a group's breaches were stored only in its decisions.
+func TestBreachesOfOldDecisionsCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterAt(fsm.LevelDeployments)
+		c.fleet(t)
+		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(3, 1)})
+		for n := range 2 {
+			c.must(t, fsm.RecordDecision{Term: 1, Decision: fsm.Decision{
+				Group: "web", From: 2, To: 2, Metrics: map[string]float64{"cpu": 90},
+				Proposals: []fsm.Proposal{{Policy: "up", Verdict: fsm.VerdictPending, Breaches: n + 1, Periods: 3}},
+			}})
+			elapse(5 * time.Second)
+		}
+
+		c.must(t, fsm.RaiseLevel{To: fsm.NewestLevel})
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
+			return []scaling.MetricSample{{Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, nil
+		}), 1))
+		elapse(time.Second)
+		if m := c.memory(); m.Last.To != 3 || m.Evaluations != 3 || c.State().Windows.Len() > 0 {
+			t.Errorf("want a scale-out in the third evaluation, and no windows: %+v", m)
+		}
+	})
+}
+
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

@@ -56,7 +56,7 @@ func (t *turn) noteResponses(list []durablekeys.LateResponse) {
 }
 
 // awaitResponse waits for the response to a request whose deferral is committed. Any other ending is an unknown outcome, which
-// an entry of release 0.7.0 repeats too.
+// the entry node repeats.
 func (t *turn) awaitResponse(ctx context.Context, receipt *entries.Receipt, deadline time.Time) answer {
 	t.fields = nil
 	_ = t.startWaiting() // a repeat without a waiter still reads once

@@ -1,12 +1,15 @@
 package turns_test
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -38,9 +41,42 @@ func TestAFormWithAnotherBoundaryIsARepeat(t *testing.T) {
 	})
 }
 
+// plainCaller gives a form's receipt the fingerprint that release 0.7.0 stored, which includes the boundary.
+type plainCaller struct {
+	turns.Caller
+	form *turnjson.Request
+}
+
+func (c plainCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
+	call = bytes.ReplaceAll(call, []byte(c.form.FormFingerprint()), []byte(c.form.Fingerprint()))
+	return c.Caller.CallLeader(ctx, group, key, call)
+}
+
+func TestAFormsReceiptWithThePlainFingerprintMatches(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		body, contentType := formOf("one", "tea")
+		form, err := turnjson.ParseRequest([]byte("POST /a HTTP/1.1\r\n"+withID+"\r\n"+contentType+"\r\n\r\n"), []byte(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := w.Nodes()["n1"]
+		w.want(w.postForm(turns.NewClient(n, plainCaller{n.Store.Turns(), form}), "a", "one", "tea"), "200 1")
+
+		c := w.nodes["n1"].client
+		w.want(w.postForm(c, "a", "one", "tea"), "200 1 again")
+		w.want(w.postForm(c, "a", "two", "tea"), string(fsm.KeyReused))
+	})
+}
+
+// formOf returns the body and the header field of a form with one item.
+func formOf(boundary, item string) (body, contentType string) {
+	body = fmt.Sprintf("--%[1]s\r\nContent-Disposition: form-data; name=item\r\n\r\n%[2]s\r\n--%[1]s--\r\n", boundary, item)
+	return body, "Content-Type: multipart/form-data; boundary=" + boundary
+}
+
 func (w *world) postForm(c *turns.Client, key, boundary, item string) string {
-	body := fmt.Sprintf("--%[1]s\r\nContent-Disposition: form-data; name=item\r\n\r\n%[2]s\r\n--%[1]s--\r\n", boundary, item)
-	return w.take(c, key, body, withID, "Content-Type: multipart/form-data; boundary="+boundary)
+	body, contentType := formOf(boundary, item)
+	return w.take(c, key, body, withID, contentType)
 }
 
 func TestRepeatsKeepTheirReceipt(t *testing.T) {
