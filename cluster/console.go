@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 
-	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -16,11 +15,8 @@ func (c *Cluster) HandleConsoles(serve func(net.Conn)) {
 // DialConsole opens a console stream to another node.
 func (c *Cluster) DialConsole(ctx context.Context, node string) (net.Conn, error) {
 	s, err := c.peers.port.Dial(ctx, node, kindConsole)
-	switch {
-	case err == nil:
-		return s, nil
-	case peer.IsUnsupported(err):
-		return nil, fsm.Errorf(fsm.Conflict, "node", node, "runs an older version, which has no console").WithHint("upgrade all nodes first")
+	if err != nil {
+		return nil, fsm.Errorf(fsm.Unavailable, "node", node, "cannot be reached: %v", err).WithHint("see: paceline status")
 	}
-	return nil, fsm.Errorf(fsm.Unavailable, "node", node, "cannot be reached: %v", err).WithHint("see: paceline status")
+	return s, nil
 }

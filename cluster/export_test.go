@@ -220,10 +220,10 @@ func (c *Cluster) ReplaceNewest() error {
 	return c.consensus.files.logs.DeleteRange(c.position(), last)
 }
 
-// RefuseComparisons makes a node respond as one of release 0.5.0, which lacks the call.
+// RefuseComparisons makes every comparison with a node fail.
 func (c *Cluster) RefuseComparisons() {
 	c.Handle(methodCompare, func(context.Context, []byte) ([]byte, error) {
-		return nil, fsm.Errorf(fsm.Unavailable, "method", methodCompare, "is not known")
+		return nil, fsm.Errorf(fsm.Unavailable, "method", methodCompare, "has failed")
 	})
 }
 

@@ -295,11 +295,8 @@ func (g *forkGuard) yields() bool {
 	return isComparing || g.isSuspended() || (time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0)
 }
 
-// givesUp reports whether another attempt to compare is pointless after an error. Releases up to 0.5.0 lack the call.
+// givesUp reports whether another attempt to compare is pointless after an error.
 func (g *forkGuard) givesUp(leader clearance, err error) bool {
-	if refusal, is := errors.AsType[*fsm.Error](err); is && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable {
-		return true
-	}
 	if errors.Is(err, peer.ErrNotLeader) {
 		return false
 	}

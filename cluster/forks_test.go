@@ -343,6 +343,7 @@ func TestKeptForkIsCompared(t *testing.T) {
 
 		good.opened = (*cluster.Cluster).RefuseComparisons
 		f.start(good, away)
+		<-time.After(6 * time.Second) // until the comparison is given up
 		mustPut(t, good.Cluster, "after")
 		sees(t, away, "new0", "after")
 		f.killAll()

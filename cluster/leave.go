@@ -50,14 +50,11 @@ func (c *Cluster) AskToLeave(ctx context.Context, name string) error {
 
 	row, _ := c.dir.get(name)
 	_, err = c.peers.call(ctx, 0, name, methodDepart, nil)
-	told, isError := errors.AsType[*fsm.Error](err)
+	_, isError := errors.AsType[*fsm.Error](err)
 	switch {
 	case errors.Is(err, peer.ErrNotSent):
 		return fsm.Errorf(fsm.Conflict, "node", name, "cannot be reached, so it cannot leave").
 			WithHint("start it; if it is permanently gone: `paceline node remove %s`", name)
-	case isError && told.Noun == "method" && told.Kind == fsm.Unavailable:
-		return fsm.Errorf(fsm.Conflict, "node", name, "runs an older version, and cannot leave through node %q", c.cfg.Name).
-			WithHint("send the request to the node itself: `paceline node leave %s --endpoint %s`", name, row.API)
 	case isError:
 		return err
 	}

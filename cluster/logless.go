@@ -120,7 +120,7 @@ func findLogless(survey map[string]progress) (names []string, newest string) {
 			withLog++
 		}
 
-		// Releases up to 0.6.0 report the end of their log, but not its voters.
+		// A node may have a newer log in which it is no longer a voter.
 		own := logEnd{survey[node].LastTerm, survey[node].Last}
 		if newest != "" && slices.Contains(voters, node) && end.isBehind(own) {
 			end, newest = own, node

@@ -7,10 +7,10 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 )
 
-func TestTheNewestLogMayBeAtAnEarlierRelease(t *testing.T) {
+func TestTheNewestLogMayBeAtAFormerVoter(t *testing.T) {
 	names, newest := cluster.FindLogless(map[string]cluster.Progress{
 		"n1": {LastTerm: 2, Last: 10, Voters: []string{"n1", "n2", "n3", "n4", "n5"}},
-		"n2": {LastTerm: 2, Last: 12}, // 0.6.0 sends no voters
+		"n2": {LastTerm: 2, Last: 12, Voters: []string{"n1", "n3", "n4", "n5"}},
 		"n3": {LacksLog: true},
 	})
 	if !slices.Equal(names, []string{"n3"}) || newest != "n2" {

@@ -51,12 +51,6 @@ func IsStranger(err error) bool {
 	return errors.As(err, &refused) && refused.code == helloStranger
 }
 
-// IsUnsupported reports whether a node has refused a stream because its release does not know that kind.
-func IsUnsupported(err error) bool {
-	var refused *refusedError
-	return errors.As(err, &refused) && refused.code == helloBadVersion
-}
-
 // Hello is what the two sides of a stream say about themselves.
 type Hello struct {
 	// Cluster is "" for a node that belongs to none yet.

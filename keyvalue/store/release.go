@@ -68,12 +68,6 @@ func (c *checker) release(ctx context.Context, st *fsm.State, node string, list 
 
 // askLacks reports, for each replica, whether its leader on a node provably lacks some of its committed entries.
 func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplica) ([]verdict, error) {
-	verdicts := make([]verdict, len(list))
-	knowsCall := func(s retainedReplica) bool { return s.leader.Version != 0 } // releases up to 0.5.0 do not
-	if !slices.ContainsFunc(list, knowsCall) {
-		return verdicts, nil
-	}
-
 	var samples []sample
 	for _, s := range list {
 		s.mu.Lock()
@@ -82,6 +76,7 @@ func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplic
 	}
 
 	response, err := callLacks.Ask(ctx, c.Call, node, samples)
+	verdicts := make([]verdict, len(list))
 	copy(verdicts, response)
 	return verdicts, err
 }
