@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -15,7 +16,10 @@ import (
 	"github.com/pacelinehq/paceline/scaling"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests make much garbage beside a small heap
+	goleak.VerifyTestMain(m)
+}
 
 // cluster is a cluster of one that may refuse, lag, and tell of dead nodes.
 type cluster struct {

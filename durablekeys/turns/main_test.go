@@ -1,0 +1,11 @@
+package turns_test
+
+import (
+	"runtime/debug"
+	"testing"
+)
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests make much garbage beside a small heap
+	m.Run()
+}
