@@ -376,7 +376,8 @@ func awaitLeader(ctx context.Context, nodes []*node.Node) (string, error) {
 	defer tick.Stop()
 	for {
 		name, _, ok := nodes[0].Cluster().Leader()
-		if ok && nodes[0].Cluster().State().Nodes.Len() >= len(nodes) {
+		isWaiting := slices.ContainsFunc(nodes, func(n *node.Node) bool { return !n.HasStarted() }) // an old data directory has their rows already
+		if ok && !isWaiting && nodes[0].Cluster().State().Nodes.Len() >= len(nodes) {
 			return name, nil
 		}
 		select {

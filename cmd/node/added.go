@@ -20,12 +20,12 @@ func (n *Node) listenAdded() error {
 			})
 		}
 	}
-	release := func(context.Context) {
+	closeAll := func(context.Context) {
 		for _, l := range listeners {
 			_ = l.Close()
 		}
 	}
-	n.components.add(component{name: "added servers", on: hooks{serve: start, closeListeners: release}})
+	n.components.add(component{name: "added servers", on: hooks{serve: start, release: closeAll}})
 
 	for _, a := range n.cfg.Added {
 		if a.Addr == config.Off {

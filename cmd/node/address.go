@@ -113,7 +113,7 @@ func (n *Node) newAddressKeeper() error {
 
 	isRegistered := func() bool { return n.registration.registered.Load() } // the registration is made later
 	k := &addressKeeper{cfg: &n.cfg, started: readRoutes(&n.cfg), isRegistered: isRegistered, failed: n.failed, log: n.log}
-	n.components.add(component{name: "address", on: hooks{serve: n.loops.start(k.run)}})
+	n.components.add(component{name: "address", on: hooks{observe: n.loops.start(k.run)}}) // with a wrong address, the level may never arrive
 	return nil
 }
 

@@ -46,11 +46,11 @@ func (n *Node) listenAPI() error {
 	a := &apiServer{listener: l, failed: n.failed, log: n.log}
 	n.api = a
 	n.components.add(component{name: "API", report: a.report, on: hooks{
-		serveAPI:       n.loops.start(a.serve, a.endOpenTimes),
-		failReadiness:  func(context.Context) { a.NotReady("the node is stopping") },
-		yieldAPI:       a.yield,
-		finishAPI:      a.finish,
-		closeListeners: func(context.Context) { _ = l.Close() },
+		serveAPI:      n.loops.start(a.serve, a.endOpenTimes),
+		failReadiness: func(context.Context) { a.NotReady("the node is stopping") },
+		yieldAPI:      a.yield,
+		finishAPI:     a.finish,
+		release:       func(context.Context) { _ = l.Close() },
 	}})
 	return nil
 }
@@ -79,7 +79,7 @@ func (n *Node) newAPI() (err error) {
 
 	cfg := httpapi.Config{
 		Node: n.cfg.Name, Version: n.cfg.Version, Manual: n.cfg.Manual, Connections: apiConnections(), Ready: n.readiness().checks,
-		Cluster: portGuard{n.cluster, n.remote.ports}, Secrets: n.cluster, AskToLeave: n.cluster.AskToLeave,
+		Cluster: apiCluster{portGuard{n.cluster, n.remote.ports}, n.cfg.Name, n.started}, Secrets: n.cluster, AskToLeave: n.cluster.AskToLeave,
 		Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Notifiers: notify.NewSender(n.cfg.Name, n.cluster, nil),
 		TokenFile: n.cfg.TokenFile, OwnToken: n.api.localToken, Open: n.access.IsOpen, Secure: n.access.SecureHTTP,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.Allows().Environment, Registerer: n.reg, Gatherer: n.reg, Logger: n.log,

@@ -29,19 +29,19 @@ type component struct {
 }
 
 // hooks has what a component does in each phase. A hook of the start returns at once, and its context lasts as long as
-// the node's [loops]. A hook of a stop returns when its step is done.
+// the node's [loops]. A hook of a stop returns when its step is done, and must also work if the component has never started.
 type hooks map[phase]func(context.Context)
 
 // phase is a step of a node's start or stop. Stopping is not starting in reverse, and each way to stop has its own sequence.
 type phase string
 
-// The phases of the start.
+// The phases of the start. Only the first two run below [fsm.OldestLevel].
 const (
-	openStore phase = "open the store"
 	observe   phase = "observe the cluster"
-	register  phase = "register"
-	serve     phase = "serve"
 	serveAPI  phase = "serve the API"
+	openStore phase = "open the store"
+	serve     phase = "serve"
+	register  phase = "register"
 )
 
 // The phases of [Node.Stop], in its order.
@@ -61,12 +61,13 @@ const (
 	closeRedis         phase = "close Redis ports"
 	cancelLoops        phase = "cancel loops"
 	awaitLoops         phase = "await loops"
+	// release closes what New has opened and no loop has closed, because that loop may never have run.
+	release phase = "release"
 )
 
 // The phases that only a kill, a failed start or an upgrade in place has.
 const (
 	abortTraffic    phase = "abort traffic"
-	closeListeners  phase = "close listeners"
 	announceUpgrade phase = "announce the upgrade"
 	yieldAPI        phase = "yield the API port"
 	retireDNS       phase = "retire DNS"

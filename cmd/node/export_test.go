@@ -6,7 +6,6 @@ import (
 
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -30,19 +29,11 @@ func (n *Node) TraceHooks(note func(phase, component string)) {
 // Abandon does what New and Start do when they fail.
 func (n *Node) Abandon() { n.close() }
 
-// RowAt is what the node registers in a state.
-func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.registration.rowAt(s) }
-
 // QuorumNeeds is quorumNeeds.
 var QuorumNeeds = quorumNeeds
 
 // RedisConnections is the limit of a Redis port for a limit of open files.
 var RedisConnections = redisConnections
-
-// Registration is how the node registers if it has a state.
-func (n *Node) Registration(ctx context.Context, s *fsm.State) (fsm.RegisterNode, error) {
-	return n.registration.command(ctx, s)
-}
 
 // Witness is the node's client for health checks by other nodes.
 func (n *Node) Witness() *remote.Witness { return n.remote.witness }

@@ -33,7 +33,7 @@ type Takeover struct {
 	// Level is the newest feature level that the predecessor knows. The node holds it until
 	// [Node.CompleteTakeover], so that the predecessor can return.
 	Level int
-	// Patience is how long Start waits for a leader before it serves without one; 0 for no limit.
+	// Patience is how long Start waits for the level and a leader before it goes on without them; 0 for no limit.
 	Patience time.Duration
 	// Force has the node start although its store does not open.
 	Force bool
@@ -76,21 +76,37 @@ type handover struct {
 	lacksBridges atomic.Bool           // in a takeover
 }
 
-// catchUp waits until the node has a state that is no older than its predecessor's, and opens its bridges.
-func (n *Node) catchUp(ctx context.Context) error {
-	began, patience := time.Now(), n.env.Takeover.Patience
-	for !n.registration.registered.Load() || !n.cluster.Confirmed() {
-		if patience > 0 && time.Since(began) > patience {
-			break
-		}
-
+// await waits until isDone, or until the patience that counts from began has run out, which is no error.
+func (t *Takeover) await(ctx context.Context, began time.Time, failed failure, isDone func() bool) error {
+	for !isDone() && (t.Patience == 0 || time.Since(began) <= t.Patience) {
 		select {
-		case err := <-n.failed:
+		case err := <-failed:
 			return cmp.Or(err, errors.New("the node is no longer a cluster member"))
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(takeoverPoll):
 		}
+	}
+	return nil
+}
+
+// takeOver starts the node's work with the context run. It serves only when the node has a state that is no older than its
+// predecessor's, and has opened its bridges.
+func (n *Node) takeOver(ctx, run context.Context) error {
+	t, began := n.env.Takeover, time.Now()
+	if err := t.await(ctx, began, n.failed, n.cluster.HasLevel); err != nil {
+		return err
+	}
+	if !n.cluster.HasLevel() {
+		n.handover.releaseRuns = func() {}
+		n.startAtLevel(run)
+		return nil
+	}
+
+	n.components.run(run, openStore, register)
+	hasCaughtUp := func() bool { return n.registration.registered.Load() && n.cluster.Confirmed() }
+	if err := t.await(ctx, began, n.failed, hasCaughtUp); err != nil {
+		return err
 	}
 
 	if n.registration.registered.Load() { // which has ended the grace
@@ -99,6 +115,9 @@ func (n *Node) catchUp(ctx context.Context) error {
 	n.handover.releaseRuns = n.agent.HoldRuns() // this process may still be killed
 
 	n.handover.lacksBridges.Store(n.internal != nil && !n.internal.OpenBridges(ctx))
+
+	n.components.run(run, serve)
+	n.started.open()
 	return nil
 }
 
@@ -234,12 +253,13 @@ func quorumNeeds(status client.ClusterStatus, node string) bool {
 // Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait. Requests for durable keys go to keys.
 func (n *Node) Yield(relay Relay, keys keyservice.Relay) error {
+	n.cancelStart()
 	ctx := context.Background()
 	n.components.run(ctx, noteShutdown, announceUpgrade, handOverLeadership, handOverShards, closeConsoles, yieldAPI, finishAPI, closeRedis)
 	if n.keys != nil {
 		n.keys.PassOn(keys)
 	}
-	n.components.run(ctx, cancelLoops, awaitLoops)
+	n.components.run(ctx, cancelLoops, awaitLoops, release)
 
 	n.handover.relay.Store(&relay)
 	return errors.Join(within(ctx, clusterTimeout, n.cluster.Stop), n.drivers.close())

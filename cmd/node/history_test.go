@@ -24,7 +24,7 @@ func TestHistoryOfANodeThatWasAway(t *testing.T) {
 	propose(t, nodes, template("web", fsm.HealthCheck{Type: fsm.CheckTTL, TTL: fsm.Duration(time.Hour)}), group("web", 0))
 	eventually(t, "all nodes are known", func() bool {
 		s := nodes[0].Cluster().State()
-		return s.Nodes.Len() == 3 && s.Level() >= fsm.LevelAutoscaling
+		return s.Nodes.Len() == 3
 	})
 	must(t, nodes[2].Stop(t.Context()))
 	propose(t, nodes, fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "ahead", Type: fsm.PolicyPredictive, Metric: "queue", Target: 10}})

@@ -62,12 +62,14 @@ func (n *Node) scheduleKeys() error {
 	}
 	keys.Schedule(delivery)
 
+	awaitRequests := func(ctx context.Context) {
+		if n.started.isOpen() { // otherwise the announced stop in the state is an earlier process's
+			keys.AwaitRequests(ctx, n.remote.inFlight, requestsTimeout)
+		}
+	}
 	n.components.add(component{
-		name: "durable keys",
-		on: hooks{
-			serve:            n.loops.start(keys.Loops()...),
-			awaitKeyRequests: func(ctx context.Context) { keys.AwaitRequests(ctx, n.remote.inFlight, requestsTimeout) },
-		},
+		name:    "durable keys",
+		on:      hooks{serve: n.loops.start(keys.Loops()...), awaitKeyRequests: awaitRequests},
 		metrics: keys.Metrics(),
 		report:  func(r *diagnosis.Report) { nodereport.DurableKeys(r, keys.Findings()) },
 		api: func(c *httpapi.Config) {

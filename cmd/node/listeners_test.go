@@ -34,11 +34,6 @@ func TestListenersWithoutTheSharedOne(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, n.Stop(context.Background())) }()
 
-	// An earlier release would refuse the row, or disagree about it.
-	if row := n.RowAt(fsm.NewState()); row.HTTP != "" || row.HTTPS != "" || row.PrivateInstances != nil {
-		t.Errorf("below its feature level, the row is %+v", row)
-	}
-
 	must(t, n.Start(t.Context()))
 	var row *fsm.Node
 	eventually(t, "the node has reported its listeners", func() bool {

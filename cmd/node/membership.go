@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,7 @@ type membership struct {
 	grace         *time.Duration
 	// routesRequests reports whether requests can arrive at the node's proxy.
 	routesRequests func() bool
+	started        gate
 	failed         failure
 	log            *slog.Logger
 
@@ -39,7 +41,7 @@ type membership struct {
 func (n *Node) newMembership() error {
 	m := &membership{
 		node: n.cfg.Name, incarnation: n.row.Incarnation, cluster: n.cluster, shutdownDelay: n.cfg.ShutdownDelay, grace: n.cfg.RestartGrace,
-		routesRequests: n.sampler.RoutesRequests, failed: n.failed, log: n.log,
+		routesRequests: n.sampler.RoutesRequests, started: n.started, failed: n.failed, log: n.log,
 	}
 	n.membership = m
 	n.components.add(component{name: "membership", on: hooks{
@@ -50,9 +52,10 @@ func (n *Node) newMembership() error {
 		awaitRerouting:     m.awaitRerouting,
 	}})
 
-	n.registration = &registration{
-		row: n.row, allowsArtifacts: n.cfg.AllowsArtifacts(), isInPlace: n.env.Takeover.keepsKeysPort(), cluster: n.cluster, failed: n.failed, log: n.log,
+	if n.cfg.AllowsArtifacts() {
+		n.row.ArtifactPlatform = runtime.GOOS + "/" + runtime.GOARCH
 	}
+	n.registration = &registration{row: n.row, isInPlace: n.env.Takeover.keepsKeysPort(), cluster: n.cluster, failed: n.failed, log: n.log}
 	n.components.add(component{name: "registration", on: hooks{register: n.loops.start(n.registration.keepRegistered)}})
 
 	if n.env.isOnMachine() {
@@ -83,6 +86,9 @@ func (m *membership) watch(ctx context.Context) {
 // announceStop makes the other nodes' proxies send their requests elsewhere, and asks for the restart's grace.
 // It returns until when the node has to serve for them to notice.
 func (m *membership) announceStop(ctx context.Context) time.Time {
+	if !m.started.isOpen() { // nobody sends requests here
+		return time.Time{}
+	}
 	if m.cluster.Err() != nil && !m.left.Load() { // it has failed, and had better restart at once
 		return time.Time{}
 	}

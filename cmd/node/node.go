@@ -40,6 +40,9 @@ type Node struct {
 	components components
 	loops      loops
 	failed     failure
+	started    gate
+	// cancelStart returns when the work has started, or never will. Every way to stop calls it first.
+	cancelStart func()
 
 	// These are the parts that later ones are made from, or that the program asks for.
 	cluster      *cluster.Cluster
@@ -86,6 +89,7 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 	}
 
 	n := &Node{cfg: cfg, env: env, log: base.With("node", cfg.Name), reg: prometheus.NewRegistry(), failed: make(failure, 1), created: time.Now()}
+	n.started, n.cancelStart = make(gate), func() {}
 	n.components.add(component{name: "loops", on: hooks{cancelLoops: n.loops.end, awaitLoops: n.loops.await}})
 
 	newCluster := func() error { return n.newCluster(base) }
@@ -106,8 +110,8 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 	return n, nil
 }
 
-// Start joins the cluster and begins to work. It returns at once, or in a takeover when the
-// node has caught up; what goes wrong later arrives at Failed. When it fails nothing is left open.
+// Start joins the cluster, and begins to work once the node has [fsm.OldestLevel]. It returns at once, or in a takeover
+// when the node has caught up; what goes wrong later arrives at Failed. When it fails nothing is left open.
 func (n *Node) Start(ctx context.Context) error {
 	run := n.loops.begin(ctx)
 	if err := n.cluster.Start(ctx); err != nil {
@@ -120,17 +124,28 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	n.statusView().logInsecure(ctx, n.log)
 
-	n.components.run(run, openStore, observe, register)
-	if n.env.Takeover != nil {
-		if err := n.catchUp(ctx); err != nil {
-			n.components.run(ctx, cancelLoops, awaitLoops, noteShutdown)
-			n.close()
-			return err
-		}
+	n.components.run(run, observe)
+	if n.env.Takeover == nil {
+		n.startAtLevel(run)
+	} else if err := n.takeOver(ctx, run); err != nil {
+		n.components.run(ctx, cancelLoops, awaitLoops, noteShutdown)
+		n.close()
+		return err
 	}
-	n.components.run(run, serve, serveAPI)
+	n.components.run(run, serveAPI)
 	return nil
 }
+
+// startAtLevel starts the node's work now if it has the level, and otherwise when the level arrives.
+func (n *Node) startAtLevel(run context.Context) {
+	n.cancelStart = n.cluster.OnLevel(func() {
+		n.components.run(run, openStore, serve, register)
+		n.started.open()
+	})
+}
+
+// HasStarted reports whether the node has begun its work. Until then, its proxy, store and Redis ports do not run.
+func (n *Node) HasStarted() bool { return n.started.isOpen() }
 
 // Failed yields the error that the node cannot go on after, or nil when it
 // has left the cluster and there is nothing to go on with.

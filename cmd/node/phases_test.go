@@ -16,11 +16,11 @@ import (
 
 const (
 	startPhases = `
-open the store: store
 observe the cluster: audit trail, membership
-register: registration
+serve the API: API
+open the store: store
 serve: certificates, access log, proxy, internal ports, sampler, keys port, durable keys, diagnostics, machine, DNS, Redis, added servers, traffic history, artifacts, history, conditions, agent
-serve the API: API`
+register: registration`
 
 	endWorkPhases = `
 finish proxied requests: proxy
@@ -30,7 +30,8 @@ close traffic ports: proxy, DNS
 await the data plane: proxy, DNS
 close Redis ports: Redis
 cancel loops: loops
-await loops: loops`
+await loops: loops
+release: API, added servers, volumes`
 )
 
 func TestOrderOfPhases(t *testing.T) {
@@ -38,11 +39,11 @@ func TestOrderOfPhases(t *testing.T) {
 	noRelay := func(context.Context, fsm.Command) (fsm.Result, error) { return fsm.Result{}, context.Canceled }
 
 	for name, c := range map[string]struct {
-		life func(t *testing.T, n *node.Node)
+		life func(t *testing.T, n *node.Node, start func())
 		want string
 	}{
-		"stop": {func(t *testing.T, n *node.Node) {
-			must(t, n.Start(t.Context()))
+		"stop": {func(t *testing.T, n *node.Node, start func()) {
+			start()
 			must(t, n.Stop(t.Context()))
 		}, startPhases + `
 note the shutdown: crash record
@@ -53,15 +54,14 @@ hand shards over: store
 await rerouting: membership
 await requests for keys: durable keys` + endWorkPhases},
 
-		"stop all": {func(t *testing.T, n *node.Node) {
-			must(t, n.Start(t.Context()))
+		"stop all": {func(t *testing.T, n *node.Node, start func()) {
+			start()
 			must(t, node.StopAll(t.Context(), []*node.Node{n}))
 		}, startPhases + `
 note the shutdown: crash record` + endWorkPhases},
 
-		"upgrade in place": {func(t *testing.T, n *node.Node) {
-			must(t, n.Start(t.Context()))
-			eventually(t, "the node is ready", func() bool { return n.Unready() == "" })
+		"upgrade in place": {func(t *testing.T, n *node.Node, start func()) {
+			start()
 			must(t, n.Yield(noRelay, nil))
 			n.Retire(t.Context())
 			n.EndTraffic()
@@ -76,29 +76,32 @@ finish API requests: API
 close Redis ports: Redis
 cancel loops: loops
 await loops: loops
+release: API, added servers, volumes
 retire DNS: DNS
 retire the proxy: proxy
 close traffic ports: proxy, DNS
 await the data plane: proxy, DNS`},
 
-		"kill": {func(_ *testing.T, n *node.Node) { n.Kill() }, `
+		"kill": {func(_ *testing.T, n *node.Node, _ func()) { n.Kill() }, `
 close consoles: consoles
+finish API requests: API
 cancel loops: loops
 close Redis ports: Redis
 abort traffic: proxy, DNS
 await the data plane: proxy, DNS
-await loops: loops`},
+await loops: loops
+release: API, added servers, volumes`},
 
-		"failure": {func(_ *testing.T, n *node.Node) { n.Abandon() }, `
+		"failure": {func(_ *testing.T, n *node.Node, _ func()) { n.Abandon() }, `
 abort traffic: proxy, DNS
 await the data plane: proxy, DNS
-close listeners: API, added servers
-close Redis ports: Redis`},
+close Redis ports: Redis
+release: API, added servers, volumes`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := threeConfigs(t)[0]
-			cfg.BootstrapExpect, cfg.Join = 1, nil
+			configs := threeConfigs(t)
+			cfg := configs[0]
 			cfg.DNSAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0"
 			n, err := node.New(cfg.WithDefaults(), node.Environment{Sockets: socket.NewSet(nil), Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
 			must(t, err)
@@ -114,7 +117,11 @@ close Redis ports: Redis`},
 				last = phase
 			})
 
-			c.life(t, n)
+			c.life(t, n, func() {
+				must(t, n.Start(t.Context()))
+				startWith(t, false, configs[1:]) // only now can the level arrive
+				eventually(t, "the node is ready", func() bool { return n.Unready() == "" })
+			})
 			if got != c.want {
 				t.Errorf("got:%s\n\nwant:%s", got, c.want)
 			}

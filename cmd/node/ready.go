@@ -25,12 +25,13 @@ func (n *Node) Unready() string {
 // readiness has what the node's own checks of /readyz look at.
 type readiness struct {
 	isStarting   func() bool // nil for never
+	started      gate
 	registration *registration
 	store        *store.Store // nil for none
 }
 
 func (n *Node) readiness() readiness {
-	return readiness{isStarting: n.env.IsStarting, registration: n.registration, store: n.store}
+	return readiness{isStarting: n.env.IsStarting, started: n.started, registration: n.registration, store: n.store}
 }
 
 // checks returns the node's own checks of /readyz, up to the first that fails: each depends on those before it.
@@ -41,8 +42,8 @@ func (r readiness) checks() []client.Check {
 		isDone              func() bool
 	}{
 		{"started", "the process has started", "the process is still starting", r.hasStarted},
+		{"level", "the node uses the cluster's feature level", "the cluster's feature level is still being set up", r.started.isOpen},
 		{"registered", "the node is registered", "the node is not registered yet; it will register once there is a leader", r.registration.registered.Load},
-		{"level", "the node uses the cluster's feature level", "the cluster's feature level is still being set up", r.registration.hasLevel},
 		{"shards", "the node's shards have caught up since it started", r.whyShardsLag(), r.hasShards},
 	} {
 		if !step.isDone() {

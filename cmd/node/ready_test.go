@@ -15,7 +15,7 @@ import (
 )
 
 func TestNewClusterIsReadyOnlyAtItsLevel(t *testing.T) {
-	for _, held := range []int{0, fsm.LevelOperations} {
+	for _, held := range []int{0, fsm.OldestLevel} {
 		t.Run(fmt.Sprint("held at ", held), func(t *testing.T) {
 			nodes := startWith(t, true, threeConfigs(t), func(cfg *config.Config, _ *node.Environment) { cfg.HoldFeatureLevel = held })
 

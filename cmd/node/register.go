@@ -24,8 +24,7 @@ var registerBackoff = async.Backoff{First: 200 * time.Millisecond, Max: 5 * time
 
 // registration keeps the row of the node's process in the state.
 type registration struct {
-	row             fsm.Node
-	allowsArtifacts bool
+	row fsm.Node
 	// isInPlace is set if the process has taken over its predecessor's port for durable keys.
 	isInPlace bool
 	// dataDir has the node's incarnation; "" for a node that is not on this machine.
@@ -35,8 +34,7 @@ type registration struct {
 	log     *slog.Logger
 
 	registered atomic.Bool
-	hadLevel   atomic.Bool // see [registration.hasLevel]
-	known      bool        // the cluster has known this process; for keepRegistered
+	known      bool // the cluster has known this process; for keepRegistered
 }
 
 // keepRegistered sees to it that the state has this process of the node, and
@@ -55,14 +53,14 @@ func (r *registration) keepRegistered(ctx context.Context) {
 			async.Sleep(ctx, registerBackoff.First)
 			continue
 		}
-		if row, _ := s.Nodes.Get(r.row.Name); !r.mustRegister(s) && isComplete(row, r.rowAt(s)) {
+		if !r.mustRegister(s) {
 			r.known = true
 			r.registered.Store(true)
 			pause = registerBackoff.First
 			r.ownRowChanged(ctx, s.Index())
 			continue
 		}
-		r.registered.Store(!r.mustRegister(s)) // a node that only adds to its row stays ready
+		r.registered.Store(false)
 		// A node that has stopped applying the log does not see its own registration, and must not flood the leader.
 		if !r.register(ctx) || r.mustRegister(r.cluster.State()) {
 			async.Sleep(ctx, async.Jitter(pause))
@@ -76,55 +74,12 @@ func (r *registration) mustRegister(s *fsm.State) bool {
 	return !ok || row.Incarnation != r.row.Incarnation || row.State == fsm.NodeStateDown
 }
 
-// rowAt returns the node's row without the fields that a state's feature level does not allow yet.
-func (r *registration) rowAt(s *fsm.State) fsm.Node {
-	row := r.row
-	if r.allowsArtifacts && s.Level() >= fsm.LevelDeployments {
-		row.ArtifactPlatform = runtime.GOOS + "/" + runtime.GOARCH
-	}
-	if s.Level() < fsm.LevelOperations {
-		row.HTTP, row.HTTPS, row.PrivateInstances = "", "", nil
-	}
-	if s.Level() < fsm.LevelSafeguards {
-		row.Allows = nil
-	}
-	return row
-}
-
-// isComplete reports whether this process's registered row has the fields that depend on the feature level.
-func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
-	return registered.ArtifactPlatform == wanted.ArtifactPlatform && registered.HTTP == wanted.HTTP && registered.HTTPS == wanted.HTTPS &&
-		(registered.PrivateInstances == nil) == (wanted.PrivateInstances == nil) && (registered.Allows == nil) == (wanted.Allows == nil)
-}
-
-// hasLevel reports whether a new cluster has its feature level, and the node has registered the fields of that level.
-// It stays true, because a level that rises later does so on all nodes at once.
-func (r *registration) hasLevel() bool {
-	if r.hadLevel.Load() {
-		return true
-	}
-	if !r.cluster.HasLevel() {
-		return false
-	}
-
-	s := r.cluster.State()
-	row, isRegistered := s.Nodes.Get(r.row.Name)
-	if !isRegistered || !isComplete(row, r.rowAt(s)) {
-		return false
-	}
-	r.hadLevel.Store(true)
-	return true
-}
-
 // register proposes the node's row. A newer process of the same name is the
 // end of this one.
 func (r *registration) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	cmd, err := r.command(ctx, r.cluster.State())
-	if err == nil {
-		_, err = r.cluster.Propose(ctx, cmd)
-	}
+	_, err := r.cluster.Propose(ctx, fsm.RegisterNode{Node: r.row, InPlace: r.isInPlace})
 	if err == nil {
 		r.log.Info("registered", "incarnation", r.row.Incarnation)
 		return true
@@ -137,25 +92,14 @@ func (r *registration) register(ctx context.Context) bool {
 	return false
 }
 
-// command returns the command that registers this process. s may be old, as while the log is replayed.
-func (r *registration) command(ctx context.Context, s *fsm.State) (_ fsm.RegisterNode, err error) {
-	if r.isInPlace && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
-		if s, err = r.cluster.StrongState(ctx); err != nil {
-			return fsm.RegisterNode{}, err
-		}
-	}
-	return fsm.RegisterNode{Node: r.rowAt(s), InPlace: r.isInPlace && s.Level() >= fsm.LevelStateful}, nil
-}
-
-// ownRowChanged returns when the node's own row, or the feature level, may have changed since an
-// index.
+// ownRowChanged returns when the node's own row may have changed since an index.
 func (r *registration) ownRowChanged(ctx context.Context, from uint64) {
 	for set, err := range r.cluster.Watch(ctx, from) {
 		if err != nil || set.Reset {
 			return
 		}
 		for _, c := range set.Changes {
-			if (c.Table == fsm.TableNodes && c.Key == r.row.Name) || c.Table == fsm.TableClusters {
+			if c.Table == fsm.TableNodes && c.Key == r.row.Name {
 				return
 			}
 		}

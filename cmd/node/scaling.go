@@ -48,7 +48,6 @@ func (n *Node) PushMetrics(ctx context.Context, group string, samples []client.M
 }
 
 // newAgent makes what runs this node's instances, and the leader's loops that plan them.
-// The agent drives the volumes too, so they close when it has ended.
 func (n *Node) newAgent() error {
 	view := n.view()
 	cfg := agent.Config{
@@ -71,7 +70,6 @@ func (n *Node) newAgent() error {
 	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.cfg.InstanceHost)
 
 	run := func(ctx context.Context) {
-		defer n.volumes.close()
 		if err := n.agent.Run(ctx); err != nil && ctx.Err() == nil {
 			n.failed.report(fmt.Errorf("the agent stopped: %w", err))
 		}

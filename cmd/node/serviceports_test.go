@@ -35,9 +35,7 @@ func TestPortsOfServices(t *testing.T) {
 		}
 	}()
 	must(t, n.Start(t.Context()))
-	eventually(t, "the node is registered, and knows all commands", func() bool {
-		return n.Cluster().State().Nodes.Len() == 1 && n.Cluster().State().Level() >= fsm.LevelTruth
-	})
+	eventually(t, "the node is ready", func() bool { return n.Unready() == "" })
 	c := clientOf(t, n)
 	defer c.Close()
 	_, err = c.PutTemplate(t.Context(), fsm.Template{Name: "web", Driver: "process", Command: "@sample"})

@@ -28,6 +28,7 @@ const (
 // requests that it has, and leaves its instances running and its membership
 // as it is. When ctx ends, it stops waiting for requests and hand-overs.
 func (n *Node) Stop(ctx context.Context) error {
+	n.cancelStart()
 	n.components.run(ctx, noteShutdown, failReadiness, announceStop, handOverLeadership, handOverShards, awaitRerouting, awaitKeyRequests)
 	n.endWork(ctx)
 
@@ -65,6 +66,7 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 		wg.Wait()
 	}
 	each(func(n *Node) error { // first everywhere, or one node replaces what another ends
+		n.cancelStart()
 		n.components.run(ctx, noteShutdown)
 		n.endWork(ctx)
 		return nil
@@ -86,10 +88,11 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 // endWork finishes the requests that the node has, and ends everything but its
 // part in the cluster. The service ports, DNS and the Redis ports close last: requests
 // under way may need them. What does not finish in time is logged, and is no error.
+// The caller has called cancelStart.
 func (n *Node) endWork(ctx context.Context) {
 	n.components.run(ctx, finishProxied, closeConsoles, finishAPI)
 	n.stopTraffic(ctx, lastRequestsTimeout)
-	n.components.run(ctx, closeRedis, cancelLoops, awaitLoops)
+	n.components.run(ctx, closeRedis, cancelLoops, awaitLoops, release)
 }
 
 // stopTraffic closes the service ports and the DNS server, and waits for the last requests.
@@ -106,14 +109,15 @@ func (n *Node) endInstances(ctx context.Context) error {
 
 // Kill ends the node as a crash does; for tests.
 func (n *Node) Kill() {
+	n.cancelStart()
 	n.cluster.Kill()
-	n.components.run(endedContext(), closeConsoles, cancelLoops, closeRedis, abortTraffic, awaitTraffic, awaitLoops)
+	n.components.run(endedContext(), closeConsoles, finishAPI, cancelLoops, closeRedis, abortTraffic, awaitTraffic, awaitLoops, release)
 	_ = n.drivers.close()
 }
 
 // close lets go of what New has opened so far.
 func (n *Node) close() {
-	n.components.run(endedContext(), abortTraffic, awaitTraffic, closeListeners, closeRedis)
+	n.components.run(endedContext(), abortTraffic, awaitTraffic, closeRedis, release)
 	_ = n.drivers.close()
 	if n.cluster != nil {
 		_ = n.cluster.Stop(context.Background())

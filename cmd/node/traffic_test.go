@@ -50,6 +50,7 @@ func TestTrafficCertificateIsReloaded(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, n.Stop(context.Background())) }()
 	must(t, n.Start(t.Context()))
+	eventually(t, "the node has started", n.HasStarted)
 
 	wantSerial := func(want int64) {
 		t.Helper()

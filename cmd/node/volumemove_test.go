@@ -20,7 +20,7 @@ func TestVolumeMovesOverThePeerPort(t *testing.T) {
 	nodes := startNodes(t, false, func(cfg *config.Config, env *node.Environment) { env.VolumeDir = filepath.Join(dir, cfg.Name) })
 	eventually(t, "the cluster supports volumes", func() bool {
 		s := nodes[0].Cluster().State()
-		return s.Level() >= fsm.LevelOperations && s.Nodes.Len() == len(nodes)
+		return s.Nodes.Len() == len(nodes)
 	})
 
 	program, db := template("db", fsm.HealthCheck{Type: fsm.CheckNone}), group("db", 1)

@@ -52,7 +52,7 @@ func (n *Node) newVolumes() error {
 		files:   volumebackup.New(volumebackup.Config{Node: n.cfg.Name, Cluster: n.cluster, Volumes: manager}),
 		dataDir: n.cfg.DataDir, api: n.cfg.AdvertisedAPI(), log: n.log,
 	}
-	n.components.add(component{name: "volumes", metrics: []prometheus.Collector{manager}})
+	n.components.add(component{name: "volumes", on: hooks{release: n.volumes.close}, metrics: []prometheus.Collector{manager}})
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (v *nodeVolumes) Reconcile() {
 	v.mover.Reconcile()
 }
 
-func (v *nodeVolumes) close() {
+func (v *nodeVolumes) close(context.Context) {
 	v.files.Close()
 	v.mover.Close()
 	v.Close()

@@ -207,7 +207,7 @@ func (c *keyClient) learn(o *op, v store.Value) {
 func (m *machine) keys() (httpapi.Keys, int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.proc == nil {
+	if !m.serves() {
 		return nil, m.epoch
 	}
 	if b := m.w.opt.Bug; b == BugCachedKeys || b == BugRepeatedWrites || b == BugAgeless {

@@ -189,6 +189,9 @@ func (m *machine) start(ctx context.Context) {
 	m.w.supervisors.Go(func() { m.supervise(ctx, n, epoch) })
 }
 
+// serves reports whether the machine has a node that has begun its work, as the API requires for a request. The caller holds m.mu.
+func (m *machine) serves() bool { return m.proc != nil && m.proc.HasStarted() }
+
 // wrongClock is how far the first machine's clock is ahead.
 const wrongClock = 10 * 365 * 24 * time.Hour
 

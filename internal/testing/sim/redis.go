@@ -26,7 +26,7 @@ func (m *machine) dialRedis() *redisSession {
 	m.mu.Lock()
 	proc, epoch := m.proc, m.epoch
 	m.mu.Unlock()
-	if proc == nil {
+	if proc == nil || !proc.HasStarted() {
 		return nil
 	}
 

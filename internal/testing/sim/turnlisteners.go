@@ -85,7 +85,7 @@ func (l *listenerLoad) visit(load context.Context, c *connection) {
 func (m *machine) listenerOpener() (durablekeys.ListenerOpener, int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.proc == nil {
+	if !m.serves() {
 		return nil, m.epoch
 	}
 	return m.proc.DurableKeys().Listeners(), m.epoch

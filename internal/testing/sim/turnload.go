@@ -135,7 +135,7 @@ func (t *turnLoad) anyMachine() *machine {
 func (m *machine) turnTaker() (durablekeys.TurnTaker, int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.proc == nil {
+	if !m.serves() {
 		return nil, m.epoch
 	}
 	return m.proc.DurableKeys().Turns(), m.epoch
