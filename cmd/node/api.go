@@ -141,5 +141,10 @@ func (a *apiServer) report(r *diagnosis.Report) {
 	}
 }
 
-// LocalToken is the token that a node with the API has written into its data directory.
-func (n *Node) LocalToken() string { return n.api.localToken }
+// LocalToken is the token that the node has written into its data directory; "" without the API.
+func (n *Node) LocalToken() string {
+	if n.api == nil {
+		return ""
+	}
+	return n.api.localToken
+}

@@ -107,14 +107,6 @@ func (cs *components) run(ctx context.Context, phases ...phase) {
 	}
 }
 
-// checks returns the checks of all components.
-func (cs *components) checks() (all []conditions.Check) {
-	for _, c := range cs.list {
-		all = append(all, c.checks...)
-	}
-	return all
-}
-
 // fill has each component add to a value, with the function that part selects.
 func (cs *components) fill[T any](value *T, part func(component) func(*T)) {
 	for _, c := range cs.list {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
@@ -9,8 +10,8 @@ import (
 	"github.com/pacelinehq/paceline/monitoring/conditions"
 )
 
-// newMonitor makes the checks of this node's conditions, and the leader's loop that records those of all nodes.
-func (n *Node) newMonitor() error {
+// newConditions makes the checks of this node's conditions, and the leader's loop that records those of all nodes.
+func (n *Node) newConditions() error {
 	progress := conditions.NewLogProgress(n.cluster)
 	checks := []conditions.Check{progress.Check}
 	if n.env.ProbeDisk != nil {
@@ -21,8 +22,8 @@ func (n *Node) newMonitor() error {
 	exhausted := func() error { return cmp.Or(n.agent.Shortage(), shortage.Probe()) }
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Withdrawal(n.cluster.DiskFailure), conditions.Shortage(exhausted))
 
-	n.monitor = conditions.NewMonitor(n.cluster.Now, n.log, append(checks, n.components.checks()...)...)
-	n.components.add(component{name: "conditions", on: hooks{serve: n.loops.start(n.monitor.Run)}})
+	run := func(ctx context.Context) { n.monitor.Run(ctx) } // New makes the monitor last, from the checks of all components
+	n.components.add(component{name: "conditions", on: hooks{serve: n.loops.start(run)}, checks: checks})
 
 	nodes := remote.NewConditions(n.cluster)
 	nodes.Serve(func(leaderIndex uint64) conditions.Report {

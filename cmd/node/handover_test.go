@@ -160,3 +160,16 @@ func TestOwnersOfDurableKeysOutliveOnlyATakeoverThatKeepsTheirPort(t *testing.T)
 		}
 	}
 }
+
+func TestNodeWithoutAPIYields(t *testing.T) {
+	t.Parallel()
+	cfg := threeConfigs(t)[0]
+	cfg.BootstrapExpect, cfg.Join = 1, nil
+	n := startWith(t, false, []config.Config{cfg})[0]
+	eventually(t, "the node is ready", func() bool { return n.Unready() == "" })
+
+	if token := n.LocalToken(); token != "" {
+		t.Errorf("the local token is %q", token)
+	}
+	must(t, n.Yield(func(context.Context, fsm.Command) (fsm.Result, error) { return fsm.Result{}, context.Canceled }, nil))
+}

@@ -95,7 +95,7 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 	newCluster := func() error { return n.newCluster(base) }
 	for _, build := range []func() error{
 		n.newAddressKeeper, n.listenAPI, n.openLostLogs, newCluster, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newSampler,
-		n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newMonitor, n.serveRemotes,
+		n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newConditions, n.serveRemotes,
 		n.scheduleKeys, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackups, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
@@ -104,9 +104,12 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 		}
 	}
 
+	var checks []conditions.Check
 	for _, c := range n.components.list {
 		n.reg.MustRegister(c.metrics...)
+		checks = append(checks, c.checks...)
 	}
+	n.monitor = conditions.NewMonitor(n.cluster.Now, n.log, checks...)
 	return n, nil
 }
 

@@ -39,10 +39,18 @@ type redisPorts struct {
 // newRedis listens for clients of Redis: for all at one port, and at the other for those that know Redis Cluster,
 // which go to the node that has a key.
 func (n *Node) newRedis() error {
-	var own string // where other nodes send cluster clients to reach this one; "" if they must forward instead
-	addresses := remote.NewRedisAddresses(n.cfg.Name, n.cluster, func() string { return own })
+	hasPorts := !n.env.NoAPI && n.store != nil
+	// own is where other nodes send cluster clients to reach this one; "" if they must forward instead.
+	// It depends on the machine's interfaces, which may change.
+	own := func() string {
+		if !hasPorts || n.cfg.RedisClusterAddr == config.Off {
+			return ""
+		}
+		return n.cfg.AdvertisedRedisCluster()
+	}
+	addresses := remote.NewRedisAddresses(n.cfg.Name, n.cluster, own)
 	addresses.Serve()
-	if n.env.NoAPI || n.store == nil {
+	if !hasPorts {
 		return nil
 	}
 
@@ -80,10 +88,6 @@ func (n *Node) newRedis() error {
 		}
 		*port.addr, cfg.Redirects = l.Addr().String(), port.redirects
 		ports.servers = append(ports.servers, &redisServer{Server: resp.New(cfg), name: port.name, conns: l})
-	}
-
-	if n.cfg.RedisClusterAddr != config.Off {
-		own = n.cfg.AdvertisedRedisCluster()
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ type statusView struct {
 }
 
 func (n *Node) statusView() statusView {
-	return statusView{cfg: &n.cfg, cluster: n.cluster, drivers: n.drivers, conditions: n.monitor.Current}
+	return statusView{cfg: &n.cfg, cluster: n.cluster, drivers: n.drivers, conditions: n.conditions}
 }
 
 // status describes the cluster in the API's words.

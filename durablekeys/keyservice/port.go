@@ -87,6 +87,9 @@ type Relay interface {
 // It returns when the port's earlier requests have ended.
 func (s *Service) PassOn(successor Relay) {
 	s.client.Redirect(successor)
+	if s.port == nil {
+		return
+	}
 
 	s.port.mu.Lock()
 	defer s.port.mu.Unlock()

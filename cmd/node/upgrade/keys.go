@@ -68,8 +68,9 @@ func isUnserved(err error) bool {
 
 // ownKeys returns the server of this process's node. If there is none, it responds with a status that asks for another try.
 func (p *Process) ownKeys(w http.ResponseWriter) durablekeys.Server {
-	keys := p.Node().DurableKeys()
-	if keys == nil || p.hasYielded.Load() {
+	n := p.Node()
+	keys := n.DurableKeys()
+	if keys == nil || keys.Port() == nil || !n.HasStarted() || p.hasYielded.Load() {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return nil
 	}
