@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/keyvalue/lostlog"
+	"github.com/pacelinehq/paceline/cluster/lostlog"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 

@@ -10,12 +10,12 @@ import (
 
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/lostlog"
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/credentials"
 	"github.com/pacelinehq/paceline/durablekeys/keyservice"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/keyvalue/lostlog"
 	"github.com/pacelinehq/paceline/keyvalue/resp"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/monitoring/audit"

@@ -19,8 +19,8 @@ const (
 // testDirs have only tests and their tools.
 var testDirs = []string{testTools, "e2e", "bench"}
 
-// clusterUsers may import package cluster: the wiring of a node, and the files for the history that a cluster has lost.
-var clusterUsers = []string{"cmd/node", "cmd/paceline-xds", "keyvalue/lostlog"}
+// clusterUsers may import package cluster, besides the packages in its own folder: they wire a node.
+var clusterUsers = []string{"cmd/node", "cmd/paceline-xds"}
 
 // bound limits what some directories depend on, directly or through other packages of ours.
 type bound struct {
@@ -128,7 +128,7 @@ func checkImports(c *checker, p *Package) {
 		if isOurs && isTestTool(name) {
 			c.report(f, spec.Pos(), "%s is a tool of tests", name)
 		}
-		if isOurs && name == clusterDir && !allowed(clusterUsers, p.Dir) {
+		if isOurs && name == clusterDir && !within(p.Dir, clusterDir) && !allowed(clusterUsers, p.Dir) {
 			c.report(f, spec.Pos(), "package cluster is known to %s only; declare an interface with the methods that you need", strings.Join(clusterUsers, ", "))
 		}
 

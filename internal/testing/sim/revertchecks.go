@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster/lostlog"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/keyvalue/lostlog"
 	"github.com/pacelinehq/paceline/keyvalue/setaside"
 )
 

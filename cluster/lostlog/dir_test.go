@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/lostlog"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/keyvalue/lostlog"
 )
 
 var noon = time.Date(2030, time.January, 1, 12, 0, 0, 0, time.UTC)
