@@ -78,7 +78,7 @@ func (n *Node) newAPI() (err error) {
 	}
 
 	cfg := httpapi.Config{
-		Node: n.cfg.Name, Version: n.cfg.Version, Manual: n.cfg.Manual, Connections: apiConnections(), Ready: n.readiness().checks,
+		Node: n.cfg.Name, Version: n.cfg.Version, Manual: n.cfg.Manual, Connections: apiConnections(), Ready: n.ownChecks,
 		Cluster: apiCluster{portGuard{n.cluster, n.remote.ports}, n.cfg.Name, n.started}, Secrets: n.cluster, AskToLeave: n.cluster.AskToLeave,
 		Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Notifiers: notify.NewSender(n.cfg.Name, n.cluster, nil),
 		TokenFile: n.cfg.TokenFile, OwnToken: n.api.localToken, Open: n.access.IsOpen, Secure: n.access.SecureHTTP,

@@ -21,9 +21,8 @@ type component struct {
 	metrics []prometheus.Collector
 	// checks find the node's conditions.
 	checks []conditions.Check
-	// report adds to what the node tells others of itself, and evidence to what only its own diagnosis uses.
-	report   func(*diagnosis.Report)
-	evidence func(*diagnosis.Evidence)
+	// report adds to what the node tells others of itself.
+	report func(*diagnosis.Report)
 	// api gives the API what it serves of the feature.
 	api func(*httpapi.Config)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/witness"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
@@ -21,6 +22,7 @@ type diagnostics struct {
 	node        string
 	cluster     *cluster.Cluster
 	components  *components
+	store       *store.Store // nil for none
 	view        statusView
 	explainer   explainer
 	instability *nodereport.Instability
@@ -35,7 +37,7 @@ type diagnostics struct {
 
 func (n *Node) newDiagnostics() error {
 	d := &diagnostics{
-		node: n.cfg.Name, cluster: n.cluster, components: &n.components, view: n.statusView(), instability: &n.instability,
+		node: n.cfg.Name, cluster: n.cluster, components: &n.components, store: n.store, view: n.statusView(), instability: &n.instability,
 		explainer: explainer{cluster: n.cluster, suspects: n.remote.suspects, ports: n.remote.ports},
 		unreached: &nodereport.Unreached{Node: n.cfg.Name, Cluster: n.cluster, IsGone: n.agent.IsGone, Witness: n.witness()},
 		samples:   n.remote.traffic.Samples, wallClock: n.env.wallClock,
@@ -132,7 +134,9 @@ func (d *diagnostics) evidence(ctx context.Context) diagnosis.Evidence {
 		AwaitedVoters:    d.cluster.AwaitedVoters(ctx),
 		GossipedLinks:    d.gossipedLinks(),
 	}
-	d.components.fill(&e, func(c component) func(*diagnosis.Evidence) { return c.evidence })
+	if d.store != nil {
+		nodereport.Keyspaces(&e, d.store.RecentUsage())
+	}
 	return e
 }
 

@@ -24,13 +24,13 @@ func (x explainer) sentence(group string) string { return x.explain(group).Sente
 
 func (x explainer) explain(group string) diagnosis.Explanation {
 	s := x.cluster.State()
-	e, err := scaling.Explain(s, group, x.cluster.Now(), scaling.DefaultLimits(), x.suspects.Of(s, group))
+	e, outlook, err := x.plan(s, group)
 	if err != nil {
 		return diagnosis.Explanation{}
 	}
 
 	parts := append([]string{e.Sentence}, x.ports.Problems(s, group)...)
-	if outlook := x.poolOutlook(s, group, e.Unplaced); outlook != "" {
+	if outlook != "" {
 		parts = append(parts, outlook)
 	}
 	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced, Concentration: e.Concentration}
@@ -38,20 +38,20 @@ func (x explainer) explain(group string) diagnosis.Explanation {
 
 // actual says how far a group's instances follow its desired size in a state.
 func (x explainer) actual(s *fsm.State, group string) (policy.Actual, error) {
-	e, err := scaling.Explain(s, group, x.cluster.Now(), scaling.DefaultLimits(), x.suspects.Of(s, group))
+	e, outlook, err := x.plan(s, group)
 	actual := e.Actual()
-	if outlook := x.poolOutlook(s, group, e.Unplaced); outlook != "" {
+	if outlook != "" {
 		actual.UnplacedReason += "; " + outlook
 	}
 	return actual, err
 }
 
-// poolOutlook says what node pools do about a group's unplaced instances, or "".
-func (x explainer) poolOutlook(s *fsm.State, group string, unplaced int) string {
-	if unplaced == 0 {
-		return ""
+// plan returns the planner's view of a group, and what node pools do about its unplaced instances, or "".
+func (x explainer) plan(s *fsm.State, group string) (e scaling.GroupExplanation, outlook string, err error) {
+	now := x.cluster.Now()
+	e, err = scaling.Explain(s, group, now, scaling.DefaultLimits(), x.suspects.Of(s, group))
+	if e.Unplaced > 0 {
+		outlook, _ = poolplan.Outlook(s, group, now)
 	}
-
-	text, _ := poolplan.Outlook(s, group, x.cluster.Now())
-	return text
+	return e, outlook, err
 }

@@ -1,9 +1,6 @@
 package node
 
-import (
-	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/keyvalue/store"
-)
+import "github.com/pacelinehq/paceline/client"
 
 // Unready returns the first reason why /readyz fails, or "". A node without the API has only its own checks.
 func (n *Node) Unready() string {
@@ -11,7 +8,7 @@ func (n *Node) Unready() string {
 	if n.api != nil {
 		checks = n.api.Readiness().Checks
 	} else {
-		checks = n.readiness().checks()
+		checks = n.ownChecks()
 	}
 
 	for _, check := range checks {
@@ -22,29 +19,24 @@ func (n *Node) Unready() string {
 	return ""
 }
 
-// readiness has what the node's own checks of /readyz look at.
-type readiness struct {
-	isStarting   func() bool // nil for never
-	started      gate
-	registration *registration
-	store        *store.Store // nil for none
-}
+// ownChecks returns the node's own checks of /readyz, up to the first that fails: each depends on those before it.
+func (n *Node) ownChecks() []client.Check {
+	isUp := func() bool { return n.env.IsStarting == nil || !n.env.IsStarting() }
+	hasShards := func() bool { return n.store == nil || n.store.CaughtUp() }
+	whyShardsLag := "the node's shards are still catching up"
+	if n.store != nil && n.store.Failure() != nil {
+		whyShardsLag = "the node's store is closed; see `paceline status`"
+	}
 
-func (n *Node) readiness() readiness {
-	return readiness{isStarting: n.env.IsStarting, started: n.started, registration: n.registration, store: n.store}
-}
-
-// checks returns the node's own checks of /readyz, up to the first that fails: each depends on those before it.
-func (r readiness) checks() []client.Check {
 	var checks []client.Check
 	for _, step := range []struct {
 		name, done, pending string
 		isDone              func() bool
 	}{
-		{"started", "the process has started", "the process is still starting", r.hasStarted},
-		{"level", "the node uses the cluster's feature level", "the cluster's feature level is still being set up", r.started.isOpen},
-		{"registered", "the node is registered", "the node is not registered yet; it will register once there is a leader", r.registration.registered.Load},
-		{"shards", "the node's shards have caught up since it started", r.whyShardsLag(), r.hasShards},
+		{"started", "the process has started", "the process is still starting", isUp},
+		{"level", "the node uses the cluster's feature level", "the cluster's feature level is still being set up", n.started.isOpen},
+		{"registered", "the node is registered", "the node is not registered yet; it will register once there is a leader", n.registration.registered.Load},
+		{"shards", "the node's shards have caught up since it started", whyShardsLag, hasShards},
 	} {
 		if !step.isDone() {
 			return append(checks, client.Check{Name: step.name, Reason: step.pending})
@@ -52,15 +44,4 @@ func (r readiness) checks() []client.Check {
 		checks = append(checks, client.Check{Name: step.name, OK: true, Reason: step.done})
 	}
 	return checks
-}
-
-func (r readiness) hasStarted() bool { return r.isStarting == nil || !r.isStarting() }
-
-func (r readiness) hasShards() bool { return r.store == nil || r.store.CaughtUp() }
-
-func (r readiness) whyShardsLag() string {
-	if r.store != nil && r.store.Failure() != nil {
-		return "the node's store is closed; see `paceline status`"
-	}
-	return "the node's shards are still catching up"
 }

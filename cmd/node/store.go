@@ -107,8 +107,7 @@ func (n *Node) addStore(onErasure func()) {
 			nodereport.Store(r, s)
 			r.LostKeys = files.copies.Losses()
 		},
-		evidence: func(e *diagnosis.Evidence) { nodereport.Keyspaces(e, s.RecentUsage()) },
-		api:      func(c *httpapi.Config) { c.Keys, c.Jobs, c.SetAside = s, jobs, copies },
+		api: func(c *httpapi.Config) { c.Keys, c.Jobs, c.SetAside = s, jobs, copies },
 	})
 }
 
