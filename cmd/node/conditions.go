@@ -23,7 +23,7 @@ func (n *Node) newConditions() error {
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Withdrawal(n.cluster.DiskFailure), conditions.Shortage(exhausted))
 
 	run := func(ctx context.Context) { n.monitor.Run(ctx) } // New makes the monitor last, from the checks of all components
-	n.components.add(component{name: "conditions", on: hooks{serve: n.loops.start(run)}, checks: checks})
+	n.components.add(component{name: "conditions", on: hooks{observe: n.loops.start(run)}, checks: checks})
 
 	nodes := remote.NewConditions(n.cluster)
 	nodes.Serve(func(leaderIndex uint64) conditions.Report {

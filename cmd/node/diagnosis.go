@@ -49,11 +49,11 @@ func (n *Node) newDiagnostics() error {
 	d.ports.Serve()
 	n.diagnostics = d
 
-	run := []func(context.Context){d.reports.Run, d.recordHistory}
+	run := []func(context.Context){d.recordHistory}
 	if n.proxy != nil {
 		run = append(run, func(ctx context.Context) { d.ports.Run(ctx, n.proxy) })
 	}
-	n.components.add(component{name: "diagnostics", on: hooks{serve: n.loops.start(run...)}, api: d.supply})
+	n.components.add(component{name: "diagnostics", on: hooks{observe: n.loops.start(d.reports.Run), serve: n.loops.start(run...)}, api: d.supply})
 
 	if n.env.isOnMachine() {
 		m := &nodereport.Machine{DataDir: n.cfg.DataDir, DockerDir: n.drivers.dockerDir, PressureAfter: n.cfg.PressureAfter, Log: n.log}

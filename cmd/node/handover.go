@@ -121,16 +121,22 @@ func (n *Node) takeOver(ctx, run context.Context) error {
 	return nil
 }
 
-// releaseSockets closes the predecessor's sockets that this node does not use. While it
-// lacks a bridge they stay open for a time, so that containers wait and are not refused.
+// releaseSockets closes the predecessor's sockets that this node does not use. While it has not started
+// they stay open, and for a time while it lacks a bridge, so that clients wait and are not refused.
 func (n *Node) releaseSockets(ctx context.Context) {
-	if !n.handover.lacksBridges.Load() {
+	if n.started.isOpen() && !n.handover.lacksBridges.Load() {
 		n.env.Sockets.Release()
 		return
 	}
 
 	go func() {
-		n.internal.AwaitBridges(ctx, takeoverGrace)
+		select {
+		case <-n.started:
+		case <-ctx.Done():
+		}
+		if n.handover.lacksBridges.Load() {
+			n.internal.AwaitBridges(ctx, takeoverGrace)
+		}
 		n.env.Sockets.Release()
 		n.handover.lacksBridges.Store(false)
 	}()

@@ -53,9 +53,10 @@ let waitingSince = 0
 /** What stands in place of a page until the nodes have sent the cluster's state. */
 function connecting() {
   waitingSince ||= performance.now()
-  if (performance.now() - waitingSince < PATIENCE) return h('p', { class: 'wait' }, link.problem || 'Connecting…')
+  const problem = link.problem || state.cluster?.problem
+  if (performance.now() - waitingSince < PATIENCE) return h('p', { class: 'wait' }, problem || 'Connecting…')
   return h('div', { role: 'alert' }, h('h1', null, 'The cluster’s state could not be loaded'),
-    h('p', { class: 'wait' }, sentence(link.problem || 'no node has sent it'), '. Retrying; you can also open the UI on another node.'))
+    h('p', { class: 'wait' }, sentence(problem || 'no node has sent it'), '. Retrying; you can also open the UI on another node.'))
 }
 
 /** Draws everything that is out of date. */
