@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -30,6 +31,15 @@ type component struct {
 // hooks has what a component does in each phase. A hook of the start returns at once, and its context lasts as long as
 // the node's [loops]. A hook of a stop returns when its step is done, and must also work if the component has never started.
 type hooks map[phase]func(context.Context)
+
+// withTimeout returns a hook whose context ends after a timeout.
+func withTimeout(timeout time.Duration, hook func(context.Context)) func(context.Context) {
+	return func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		hook(ctx)
+	}
+}
 
 // phase is a step of a node's start or stop. Stopping is not starting in reverse, and each way to stop has its own sequence.
 type phase string

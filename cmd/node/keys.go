@@ -7,39 +7,40 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/keyserver"
 	"github.com/pacelinehq/paceline/durablekeys/keyservice"
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
-	"github.com/pacelinehq/paceline/durablekeys/turnhistory"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
 // newDurableKeys makes the clients of durable keys, which the proxy needs.
-func (n *Node) newDurableKeys(past *turnhistory.History) {
+func (n *Node) newDurableKeys() error {
 	queue := scheduler.NewQueue(n.cluster, n.cfg.Name)
 	n.remote.busyKeys.Serve(queue.Busiest) // a node without a store has none
-	n.remote.turns.Serve(past, n.store != nil)
+	n.remote.turns.Serve(n.pastTurns, n.store != nil)
 	if n.store == nil {
-		return
+		return nil
 	}
 
 	n.keys = keyservice.New(keyservice.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, History: past, Queue: queue, Log: n.log,
+		Node: n.cfg.Name, Cluster: n.cluster, History: n.pastTurns, Queue: queue, Log: n.log,
 		Keys: n.store.DurableKeys(), Turns: n.store.Turns(), Repairs: n.store.Repairs(), Eraser: n.store.Eraser(),
 	})
+	return nil
 }
 
 // openKeysPort returns the server for this process's instances. A predecessor has registered before it yields, so
 // its instances count too, if the port has stayed open.
 func (n *Node) openKeysPort() *keyservice.Port {
-	cfg := keyservice.PortConfig{Home: keyserver.Home{Node: n.cfg.Name}, Port: n.cfg.KeysPort}
+	home := keyserver.Home{Node: n.cfg.Name}
 	if !n.env.Takeover.keepsKeysPort() {
-		cfg.Home.Incarnation = n.row.Incarnation
+		home.Incarnation = n.row.Incarnation
 	}
+	var clientsFile string
 	if n.env.isOnMachine() {
-		cfg.ClientsFile = filepath.Join(n.cfg.DataDir, "key-clients.json")
+		clientsFile = filepath.Join(n.cfg.DataDir, "key-clients.json")
 	}
 
-	port := n.keys.OpenPort(cfg)
+	port := n.keys.OpenPort(home, n.cfg.KeysPort, clientsFile)
 	n.components.add(component{
 		name: "keys port", on: hooks{serve: n.loops.start(port.Run)},
 		report: func(r *diagnosis.Report) { port.AddCalls(r.Owners) },
@@ -71,7 +72,10 @@ func (n *Node) scheduleKeys() error {
 		name:    "durable keys",
 		on:      hooks{serve: n.loops.start(keys.Loops()...), awaitKeyRequests: awaitRequests},
 		metrics: keys.Metrics(),
-		report:  func(r *diagnosis.Report) { nodereport.DurableKeys(r, keys.Findings()) },
+		report: func(r *diagnosis.Report) {
+			nodereport.DurableKeys(r, keys.Scheduler())
+			r.PausedKeys, r.Erasure = n.store.DurableKeys().CountPaused(), n.store.Eraser().Backlog()
+		},
 		api: func(c *httpapi.Config) {
 			c.DurableKeys, c.DurableCounter = n.store.DurableKeys(), n.store
 			c.Repairs, c.Eraser = keys.Repairer(), n.store.Eraser()

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/credentials"
 	"github.com/pacelinehq/paceline/durablekeys/keyservice"
+	"github.com/pacelinehq/paceline/durablekeys/turnhistory"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/keyvalue/resp"
@@ -53,6 +54,7 @@ type Node struct {
 	registration *registration
 	instability  nodereport.Instability
 	lostLogs     *lostlog.Dir
+	pastTurns    *turnhistory.History
 	drivers      drivers
 	sampler      *sampler.Sampler
 	volumes      *nodeVolumes
@@ -94,8 +96,8 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 
 	newCluster := func() error { return n.newCluster(base) }
 	for _, build := range []func() error{
-		n.newAddressKeeper, n.listenAPI, n.openLostLogs, newCluster, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newSampler,
-		n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newConditions, n.serveRemotes,
+		n.newAddressKeeper, n.listenAPI, n.openLostLogs, newCluster, n.newStore, n.newDurableKeys, n.newDrivers, n.newArtifacts, n.newProxy,
+		n.newSampler, n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newConditions, n.serveRemotes,
 		n.scheduleKeys, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackups, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {

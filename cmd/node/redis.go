@@ -64,9 +64,9 @@ func (n *Node) newRedis() error {
 		}
 		return addresses.Of(ctx, node)
 	}
-	logins := redisLogins{api: n.api, access: n.access, trail: n.trail}
 	cfg := resp.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: ports.broker, Authorize: logins.authorize, Secure: n.access.SecureRedis,
+		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: ports.broker,
+		Authorize: redisLogin(n.api, n.access, n.trail), Secure: n.access.SecureRedis,
 		Direct: direct, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
@@ -136,33 +136,22 @@ func (p *redisPorts) report(r *diagnosis.Report) {
 	}
 }
 
-// redisLogins checks the tokens of clients of Redis as the API does.
-type redisLogins struct {
-	api    *apiServer
-	access *credentials.Access
-	trail  *audit.Trail // nil for none
-}
-
-// authorize returns the rights of a client of Redis.
-func (l redisLogins) authorize(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error) {
-	from, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
-	var err error
-	if token != "" {
-		var t *fsm.Token
-		if t, err = l.api.Holder(ctx, token, secureport.SameMachine(from, local)); err == nil {
-			return t, l.api.Confirm(ctx, t, httpapi.DataPatience)
+// redisLogin returns a function that checks the token of a client of Redis as the API does, and returns its rights.
+// Refusals go to the audit trail, unless that is nil.
+func redisLogin(api *apiServer, access *credentials.Access, trail *audit.Trail) func(context.Context, net.Conn, string) (*fsm.Token, error) {
+	return func(ctx context.Context, conn net.Conn, token string) (t *fsm.Token, err error) {
+		from, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
+		if token != "" {
+			if t, err = api.Holder(ctx, token, secureport.SameMachine(from, local)); err == nil {
+				return t, api.Confirm(ctx, t, httpapi.DataPatience)
+			}
+			if trail != nil {
+				trail.Note(fsm.AuditRecord{Client: fsm.Client{Address: from.String(), Route: "redis-auth"}, Refused: fsm.KindOf(err)})
+			}
 		}
-		l.noteRefusal(from.String(), err)
-	}
-	if !fsm.IsToken(token) && l.access.IsOpen(from, local) {
-		return &fsm.Token{Role: fsm.RoleAdmin}, nil
-	}
-	return nil, err
-}
-
-// noteRefusal tells the audit trail of a client of Redis that was turned away.
-func (l redisLogins) noteRefusal(address string, err error) {
-	if l.trail != nil {
-		l.trail.Note(fsm.AuditRecord{Client: fsm.Client{Address: address, Route: "redis-auth"}, Refused: fsm.KindOf(err)})
+		if !fsm.IsToken(token) && access.IsOpen(from, local) {
+			return &fsm.Token{Role: fsm.RoleAdmin}, nil
+		}
+		return nil, err
 	}
 }

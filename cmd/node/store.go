@@ -25,37 +25,16 @@ import (
 	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
-// storeFiles are the directories of a node's store.
-type storeFiles struct {
-	log wal.Directory
-	// copies has the replicas that may have had writes which the cluster lacks.
-	copies *setaside.Dir
-}
-
-// setAsidePaths implements [store.Config.SetAsidePaths].
-func (f storeFiles) setAsidePaths() []string {
-	paths := f.log.SetAsideCopies()
-	if f.copies.HasFiles() {
-		paths = append(paths, f.copies.Path())
-	}
-	return paths
-}
-
-// newStore makes what keeps this node's part of the keyspaces' data, and the durable keys on top of it.
+// newStore makes what keeps this node's part of the keyspaces' data, if it has a place for that.
 func (n *Node) newStore() error {
-	past := turnhistory.New(n.cluster)
-	if n.env.isOnMachine() || n.env.OpenStore != nil {
-		n.addStore(past.Clear)
+	n.pastTurns = turnhistory.New(n.cluster)
+	if !n.env.isOnMachine() && n.env.OpenStore == nil {
+		return nil
 	}
-	n.newDurableKeys(past)
-	return nil
-}
 
-func (n *Node) addStore(onErasure func()) {
-	files := storeFiles{
-		log:    wal.Directory(filepath.Join(n.cfg.DataDir, "store")),
-		copies: setaside.Open(cmp.Or(n.env.SetAsideDir, filepath.Join(n.cfg.DataDir, "store.set-aside"))),
-	}
+	logDir := wal.Directory(filepath.Join(n.cfg.DataDir, "store"))
+	// copies has the replicas that may have had writes which the cluster lacks.
+	copies := setaside.Open(cmp.Or(n.env.SetAsideDir, filepath.Join(n.cfg.DataDir, "store.set-aside")))
 	hasOwnLog := n.env.OpenStore == nil
 	savesCopies := hasOwnLog || n.env.SetAsideDir != ""
 
@@ -63,15 +42,16 @@ func (n *Node) addStore(onErasure func()) {
 	cfg := store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log,
 		Open: n.env.OpenStore, Directory: n.env.StoreDirectory, MemoryLimit: n.cfg.StoreMemoryMiB << 20,
-		SetAsidePaths: files.setAsidePaths, OnErasure: onErasure,
-		LostLogs: func() map[string]uint64 { return firstLostIndexes(n.lostLogs) },
+		OnErasure:     n.pastTurns.Clear,
+		SetAsidePaths: func() []string { return setAsidePaths(logDir, copies) },
+		LostLogs:      func() map[string]uint64 { return firstLostIndexes(n.lostLogs) },
 	}
 	if hasOwnLog {
-		cfg.Directory = files.log
-		cfg.Open = func() (store.Log, error) { return wal.PrepareRecords(files.log.Path()) }
+		cfg.Directory = logDir
+		cfg.Open = func() (store.Log, error) { return wal.PrepareRecords(logDir.Path()) }
 	}
 	if savesCopies {
-		cfg.SaveCopy = files.copies.Save
+		cfg.SaveCopy = copies.Save
 	}
 	if n.env.isOnMachine() {
 		cfg.MemoryLimit, cfg.MaxInheritedLimit = storeLimits(cfg.MemoryLimit, n.log)
@@ -87,38 +67,43 @@ func (n *Node) addStore(onErasure func()) {
 
 	run := []func(context.Context){s.Run}
 	if savesCopies {
-		judge := &setaside.Judge{Node: n.cfg.Name, Dir: files.copies, Store: s, Cluster: n.cluster, Log: n.log}
+		judge := &setaside.Judge{Node: n.cfg.Name, Dir: copies, Store: s, Cluster: n.cluster, Log: n.log}
 		run = append(run, judge.Run)
 	}
-	handOver := func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-		defer cancel()
-		s.HandOver(ctx)
-	}
 	jobs := job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: s})
-	copies := setaside.Serve(n.cluster, files.copies, s)
+	saved := setaside.Serve(n.cluster, copies, s)
 
 	n.components.add(component{
 		name:    "store",
-		on:      hooks{openStore: n.loops.start(run...), handOverShards: handOver},
+		on:      hooks{openStore: n.loops.start(run...), handOverShards: withTimeout(handOverTimeout, s.HandOver)},
 		metrics: []prometheus.Collector{storemetrics.Collector{Store: s}},
-		checks:  files.checks(s, hasOwnLog),
+		checks:  storeChecks(s, logDir, copies, hasOwnLog),
 		report: func(r *diagnosis.Report) {
 			nodereport.Store(r, s)
-			r.LostKeys = files.copies.Losses()
+			r.LostKeys = copies.Losses()
 		},
-		api: func(c *httpapi.Config) { c.Keys, c.Jobs, c.SetAside = s, jobs, copies },
+		api: func(c *httpapi.Config) { c.Keys, c.Jobs, c.SetAside = s, jobs, saved },
 	})
+	return nil
 }
 
-// checks returns those of a store. Its disk is checked only if its log is in these files.
-func (f storeFiles) checks(s *store.Store, hasOwnLog bool) []conditions.Check {
+// setAsidePaths implements [store.Config.SetAsidePaths].
+func setAsidePaths(logDir wal.Directory, copies *setaside.Dir) []string {
+	paths := logDir.SetAsideCopies()
+	if copies.HasFiles() {
+		paths = append(paths, copies.Path())
+	}
+	return paths
+}
+
+// storeChecks returns the checks of a store. Its disk is checked only if its log is in logDir.
+func storeChecks(s *store.Store, logDir wal.Directory, copies *setaside.Dir, hasOwnLog bool) []conditions.Check {
 	checks := []conditions.Check{
-		conditions.Store(f.log.Path(), s.Failure), conditions.Appends("the store", s.AppendTime), conditions.StoreMemory(s.LocalUsage),
-		conditions.Replicas(s.Faults), conditions.ReplicasSetAside(f.copies.Path(), f.copies.HasFiles),
+		conditions.Store(logDir.Path(), s.Failure), conditions.Appends("the store", s.AppendTime), conditions.StoreMemory(s.LocalUsage),
+		conditions.Replicas(s.Faults), conditions.ReplicasSetAside(copies.Path(), copies.HasFiles),
 	}
 	if hasOwnLog {
-		checks = append(checks, conditions.StoreFull(s.DiskIsFull), conditions.StoreSetAside(f.log.SetAsideCopies))
+		checks = append(checks, conditions.StoreFull(s.DiskIsFull), conditions.StoreSetAside(logDir.SetAsideCopies))
 	}
 	return checks
 }

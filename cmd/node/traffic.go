@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"log/slog"
 	"net/netip"
 	"path/filepath"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -22,17 +20,6 @@ import (
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
-
-// dataPlane is the proxy with its sessions. Both outlast the node's loops in an upgrade in place.
-type dataPlane struct {
-	proxy    *proxy.Proxy
-	sessions *session.Manager
-	// watchFiles reloads the certificates that the proxy has from files.
-	watchFiles func(context.Context)
-	now        func() time.Time
-	log        *slog.Logger
-	outlasting loops
-}
 
 // newProxy makes the node's data plane. With --traffic-addr off it still serves HTTPS and internal services.
 func (n *Node) newProxy() error {
@@ -79,8 +66,7 @@ func (n *Node) newProxy() error {
 	if err != nil {
 		return err
 	}
-	plane := &dataPlane{proxy: n.proxy, sessions: sessions, watchFiles: n.certs.WatchFiles, now: n.cluster.Now, log: n.log}
-	n.components.add(plane.component(&n.loops))
+	n.addProxy(n.proxy, sessions)
 
 	n.row.Traffic = listensAt(&n.cfg, &n.cfg.TrafficAddr, n.proxy.Addr())
 	n.row.HTTP = listensAt(&n.cfg, &n.cfg.HTTPAddr, n.proxy.HTTPAddr())
@@ -88,46 +74,38 @@ func (n *Node) newProxy() error {
 	return n.newInternalPorts()
 }
 
-// component runs the proxy's updates among a node's loops. Its listeners and sessions go on without them.
-func (d *dataPlane) component(node *loops) component {
-	start := func(ctx context.Context) {
-		node.start(d.watchFiles)(ctx)
-		d.outlasting.start(d.sessions.Run)(d.outlasting.begin(ctx))
-		d.proxy.Start() // a takeover must have claimed all its sockets when the node's Start returns
-		node.start(d.proxy.Run)(ctx)
-	}
+// addProxy runs the proxy's updates among the node's loops. Its listeners and sessions outlast those in an upgrade in place.
+func (n *Node) addProxy(p *proxy.Proxy, sessions *session.Manager) {
+	var outlasting loops
+	watchFiles, update := n.loops.start(n.certs.WatchFiles), n.loops.start(p.Run)
+	log, now := n.log, n.cluster.Now
 
-	return component{
+	n.components.add(component{
 		name: "proxy",
 		on: hooks{
-			serve:         start,
-			failReadiness: func(context.Context) { d.proxy.NotReady() },
-			finishProxied: d.finish,
-			closeTraffic:  d.close,
-			abortTraffic:  func(ctx context.Context) { _ = d.proxy.Shutdown(ctx) },
-			retireProxy:   d.proxy.Retire,
-			awaitTraffic:  d.endSessions,
+			serve: func(ctx context.Context) {
+				watchFiles(ctx)
+				outlasting.start(sessions.Run)(outlasting.begin(ctx))
+				p.Start() // a takeover must have claimed all its sockets when the node's Start returns
+				update(ctx)
+			},
+			failReadiness: func(context.Context) { p.NotReady() },
+			finishProxied: withTimeout(requestsTimeout, p.Finish),
+			closeTraffic: func(ctx context.Context) {
+				if p.Shutdown(ctx) != nil {
+					log.Warn("proxied requests did not finish in time; their connections were closed")
+				}
+			},
+			abortTraffic: func(ctx context.Context) { _ = p.Shutdown(ctx) },
+			retireProxy:  p.Retire,
+			awaitTraffic: func(ctx context.Context) {
+				outlasting.end(ctx)
+				outlasting.await(ctx)
+			},
 		},
-		report: func(r *diagnosis.Report) { nodereport.Proxy(r, d.proxy, d.now()) },
-		api:    func(c *httpapi.Config) { c.Sessions, c.DurableSender = d.sessions, d.proxy },
-	}
-}
-
-func (d *dataPlane) finish(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
-	defer cancel()
-	d.proxy.Finish(ctx)
-}
-
-func (d *dataPlane) close(ctx context.Context) {
-	if d.proxy.Shutdown(ctx) != nil {
-		d.log.Warn("proxied requests did not finish in time; their connections were closed")
-	}
-}
-
-func (d *dataPlane) endSessions(ctx context.Context) {
-	d.outlasting.end(ctx)
-	d.outlasting.await(ctx)
+		report: func(r *diagnosis.Report) { nodereport.Proxy(r, p, now()) },
+		api:    func(c *httpapi.Config) { c.Sessions, c.DurableSender = sessions, p },
+	})
 }
 
 // newAccessLog gives the proxy the store of the services' access logs, if the node has a data directory.

@@ -12,14 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// PortConfig describes the port at which a node's instances reach their keys.
-type PortConfig struct {
-	Home keyserver.Home
-	Port int
-	// ClientsFile records the instances that know the port; "" keeps them in memory.
-	ClientsFile string
-}
-
 // Port is the server of durable keys for the proxy, which outlasts the node's store in an upgrade in place.
 type Port struct {
 	cluster Cluster
@@ -36,11 +28,12 @@ type Port struct {
 var _ durablekeys.ClientTracker = (*Port)(nil)
 
 // OpenPort returns the server that the proxy puts behind the keys port.
-func (s *Service) OpenPort(cfg PortConfig) *Port {
-	server := keyserver.New(s.cfg.Cluster, s.cfg.Keys, cfg.Home)
+// clientsFile records the instances that know the port; "" keeps them in memory.
+func (s *Service) OpenPort(home keyserver.Home, port int, clientsFile string) *Port {
+	server := keyserver.New(s.cfg.Cluster, s.cfg.Keys, home)
 	s.port = &Port{
 		cluster: s.cfg.Cluster, server: server, calls: server.Calls(),
-		clients: keyclients.Open(s.cfg.Node, cfg.Port, cfg.ClientsFile, s.cfg.Log),
+		clients: keyclients.Open(s.cfg.Node, port, clientsFile, s.cfg.Log),
 	}
 	return s.port
 }

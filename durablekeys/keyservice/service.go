@@ -1,5 +1,5 @@
 // Package keyservice puts the parts of durable keys together for one node: the clients of turns and listeners, the
-// scheduler with its runner, and the server behind the keys port. It supplies their loops, metrics and findings.
+// scheduler with its runner, and the server behind the keys port. It supplies their loops and metrics.
 package keyservice
 
 import (
@@ -133,19 +133,8 @@ func (s *Service) Repairer() durablekeys.Repairer {
 	return s.metrics.CountRepairs(repair.Repairer{Cluster: s.cfg.Cluster, Store: s.cfg.Repairs, Releaser: releaser})
 }
 
-// Findings is what `paceline status` needs to know of the durable keys at one node.
-type Findings struct {
-	Work map[scheduler.Topic]scheduler.Report
-	// LongQueues and Paused are by group.
-	LongQueues map[string]durablekeys.LongQueues
-	Paused     map[string]int
-	Erasure    durablekeys.ErasureBacklog
-}
-
-// Findings returns the current ones.
-func (s *Service) Findings() Findings {
-	return Findings{Work: s.scheduler.Reports(), LongQueues: s.scheduler.LongQueues(), Paused: s.cfg.Keys.CountPaused(), Erasure: s.cfg.Eraser.Backlog()}
-}
+// Scheduler returns what [Service.Schedule] has made to order the work.
+func (s *Service) Scheduler() *scheduler.Scheduler { return s.scheduler }
 
 // Demand returns, by group, the keys whose work waits for a slot at their owners.
 func (s *Service) Demand() map[string]int {

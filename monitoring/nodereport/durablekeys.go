@@ -4,16 +4,16 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/durablekeys/keyservice"
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
-// DurableKeys adds the findings of a node's durable keys.
-func DurableKeys(r *diagnosis.Report, f keyservice.Findings) {
-	r.FailingAlarms, r.LateAlarms, r.Messages = troubledWork(f.Work)
-	r.Tasks, r.Closings = troubledTasks(f.Work), troubledClosings(f.Work)
-	r.LongQueues, r.PausedKeys, r.Erasure = f.LongQueues, f.Paused, f.Erasure
+// DurableKeys adds the troubled work and the long queues of a node's durable keys.
+func DurableKeys(r *diagnosis.Report, s *scheduler.Scheduler) {
+	reports := s.Reports()
+	r.FailingAlarms, r.LateAlarms, r.Messages = troubledWork(reports)
+	r.Tasks, r.Closings = troubledTasks(reports), troubledClosings(reports)
+	r.LongQueues = s.LongQueues()
 }
 
 // work has the scheduler's reports.

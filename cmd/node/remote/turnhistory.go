@@ -29,7 +29,7 @@ func (t *TurnHistories) Serve(own *turnhistory.History, hasStore bool) {
 // Turns implements [durablekeys.TurnHistory].
 func (t *TurnHistories) Turns(ctx context.Context, q durablekeys.TurnQuery) (durablekeys.TurnRecords, []string) {
 	responses := callTurns.Gather(ctx, t.cluster, q)
-	return turnhistory.Merge(responses), missingFrom(t.cluster, responses)
+	return turnhistory.Merge(responses), appendMissing(nil, t.cluster.State(), responses)
 }
 
 // SavedTurn implements [durablekeys.TurnHistory].
@@ -40,15 +40,5 @@ func (t *TurnHistories) SavedTurn(ctx context.Context, q durablekeys.TurnQuery) 
 			newest = saved
 		}
 	}
-	return newest, missingFrom(t.cluster, responses)
-}
-
-// missingFrom returns the nodes without a response, including those that are down.
-func missingFrom[T any](c Cluster, responses map[string]T) (missing []string) {
-	for name := range c.State().Nodes.All() {
-		if _, hasResponded := responses[name]; !hasResponded {
-			missing = append(missing, name)
-		}
-	}
-	return missing
+	return newest, appendMissing(nil, t.cluster.State(), responses)
 }
