@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -14,6 +13,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/clusterapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/keyspaceapi"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/scaling/policy"
@@ -163,41 +164,8 @@ func (cfg *Config) setDefaults() {
 
 // Cluster is what the API needs of the replicated state and its membership.
 type Cluster interface {
-	fsm.Cluster
-	// Now is the cluster's time, which the times in the state are compared with.
-	Now() time.Time
-	// WaitIndex returns a state whose index is at least index.
-	WaitIndex(ctx context.Context, index uint64) (*fsm.State, error)
-	// StrongState returns a state that reflects every write that was
-	// acknowledged before the call.
-	StrongState(ctx context.Context) (*fsm.State, error)
-	// LeaderState returns a state at least as new as the leader's.
-	LeaderState(ctx context.Context) (*fsm.State, error)
-	// Halted says why this node's state must not be answered from; nil when it
-	// may be.
-	Halted() error
-	// Confirmed reports whether a leader has confirmed this node's state since
-	// the node started. Before, what the state does not have may exist.
-	Confirmed() bool
-	// Stale is the age of this node's state.
-	Stale() time.Duration
-	// HasLevel reports whether the node serves: its state is at [fsm.OldestLevel] or above.
-	HasLevel() bool
-	// AwaitLevel waits for that. If ctx ends first, its error says why the node does not serve.
-	AwaitLevel(ctx context.Context) error
-
-	// Leave takes this node out of the cluster.
-	Leave(ctx context.Context) error
-	// RemoveMember takes another node out of the cluster; one that lives only
-	// with force.
-	RemoveMember(ctx context.Context, name string, force bool) error
-	// TransferLeadership hands leadership over; to may be empty.
-	TransferLeadership(ctx context.Context, to string) error
-
-	// SaveSnapshot writes the state.
-	SaveSnapshot(ctx context.Context, w io.Writer) error
-	// RestoreSnapshot checks a snapshot and replaces the state everywhere.
-	RestoreSnapshot(ctx context.Context, r io.Reader, recovery string) error
+	api.Cluster
+	clusterapi.Membership
 }
 
 // Fleet tells what only the planners and the agents know.

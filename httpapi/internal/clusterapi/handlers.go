@@ -50,10 +50,17 @@ func New(deps Deps) *Handlers {
 
 // Membership changes the members of the cluster, and saves or replaces its whole state.
 type Membership interface {
+	// Leave takes this node out of the cluster.
 	Leave(ctx context.Context) error
+	// RemoveMember takes another node out of the cluster; one that lives only
+	// with force.
 	RemoveMember(ctx context.Context, name string, force bool) error
+	// TransferLeadership hands leadership over; to may be empty.
 	TransferLeadership(ctx context.Context, to string) error
+
+	// SaveSnapshot writes the state.
 	SaveSnapshot(ctx context.Context, w io.Writer) error
+	// RestoreSnapshot checks a snapshot and replaces the state everywhere.
 	RestoreSnapshot(ctx context.Context, r io.Reader, recovery string) error
 }
 
