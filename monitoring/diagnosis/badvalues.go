@@ -38,13 +38,7 @@ func (b *BadValues) Add(keyspace string, lostKeys []string) {
 
 // valueDamaged reports the nodes whose disks have failed to return a value.
 func valueDamaged(d *diagnosis) {
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has {
-			d.markUnknown(n.name)
-			continue
-		}
-
+	for n, r := range d.reportingNodes {
 		if keyspaces := r.BadValues.Keyspaces; len(keyspaces) > 0 {
 			hint := "the node repairs its files from other replicas; check its disk and its kernel log, and replace a failing disk after paceline node drain " + n.name
 			d.report(n.name, time.Time{}, hint, "node %s: its disk has damaged stored values, or failed to read them, in %s", n.name, listNames(keyspaces))

@@ -25,13 +25,7 @@ type CrowdedPort struct {
 // portsAtLimit reports the nodes with a full port, or for the other code those that only close unauthenticated connections.
 func portsAtLimit(d *diagnosis) {
 	wantsFull := d.rule.Code == portFull
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has {
-			d.markUnknown(n.name)
-			continue
-		}
-
+	for n, r := range d.reportingNodes {
 		var limits []string
 		var since time.Time
 		for _, p := range r.CrowdedPorts {

@@ -6,13 +6,7 @@ import "time"
 // anybody can cause it, and those refused are usually the guessers themselves.
 func loginsRefused(d *diagnosis) {
 	const hint = "somebody is probably guessing passwords: block them in a firewall or with service.allowFrom, or use passwords in plain text, which never wait"
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has {
-			d.markUnknown(n.name)
-			continue
-		}
-
+	for n, r := range d.reportingNodes {
 		if len(r.RefusingLogins) > 0 {
 			d.report(n.name, time.Time{}, hint, "node %s is refusing first logins to %s: too many passwords wait to be checked", n.name, listNames(r.RefusingLogins))
 		}

@@ -127,6 +127,18 @@ func nodePressure(d *diagnosis) {
 	}
 }
 
+// reportingNodes yields the nodes that have a recent report. The current rule cannot judge the others, so it marks them as unknown.
+func (d *diagnosis) reportingNodes(yield func(*node, Report) bool) {
+	for _, n := range d.nodes {
+		r, isRecent := d.recentReport(n.name)
+		if !isRecent {
+			d.markUnknown(n.name)
+		} else if !yield(n, r) {
+			return
+		}
+	}
+}
+
 // recentReport returns the report of a node that is not down, unless it is too old.
 func (d *diagnosis) recentReport(node string) (Report, bool) {
 	r, has := d.Reports[node]

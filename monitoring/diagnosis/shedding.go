@@ -26,13 +26,7 @@ type Shedding struct {
 
 // trafficShed reports the nodes that refuse traffic, or for the other code those that only close idle connections.
 func trafficShed(d *diagnosis) {
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has {
-			d.markUnknown(n.name)
-			continue
-		}
-
+	for n, r := range d.reportingNodes {
 		if s := r.Shedding; s != nil && s.IsRefusing == (d.rule.Code == trafficRefused) {
 			d.report(n.name, s.Since, s.hint(n.name), "node %s %s", n.name, s.message())
 		}

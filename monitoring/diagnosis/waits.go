@@ -16,13 +16,7 @@ type FullPool struct {
 
 // waitsFull reports the nodes that refuse further blocking reads, streams or watchers of their busiest clients.
 func waitsFull(d *diagnosis) {
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has {
-			d.markUnknown(n.name)
-			continue
-		}
-
+	for n, r := range d.reportingNodes {
 		var limits []string
 		var since time.Time
 		for _, p := range r.FullPools {
