@@ -157,3 +157,23 @@ func ASCIIHost(host string) (string, error) {
 	}
 	return ascii, nil
 }
+
+// CheckFirst lets check read a regular file once before an import, so that a file with a mistake changes nothing.
+// It skips a pipe, which cannot be read twice.
+func CheckFirst(in io.Reader, check func() error) error {
+	file, isFile := in.(*os.File)
+	if !isFile {
+		return nil
+	}
+	info, statErr := file.Stat()
+	start, seekErr := file.Seek(0, io.SeekCurrent)
+	if statErr != nil || seekErr != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+
+	if err := check(); err != nil {
+		return err
+	}
+	_, err := file.Seek(start, io.SeekStart)
+	return err
+}

@@ -72,7 +72,7 @@ func showBusiest(out *output.Printer, busy *client.BusyKeys) error {
 	}
 
 	exactKey := func(k *client.BusyKey) string {
-		return exactDurableKey(&client.DurableKey{Key: k.Key, KeyBase64: k.KeyBase64})
+		return output.ExactKey(k.Key, k.KeyBase64)
 	}
 	view := output.View[client.BusyKey]{
 		Name: exactKey,

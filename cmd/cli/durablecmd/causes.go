@@ -24,11 +24,11 @@ const (
 type place struct{ group, key string }
 
 func placeOf(t *client.DurableTurn) place {
-	return place{t.Group, exactDurableKey(&client.DurableKey{Key: t.Key, KeyBase64: t.KeyBase64})}
+	return place{t.Group, output.ExactKey(t.Key, t.KeyBase64)}
 }
 
 func endOf(l client.DurableTurnLink) place {
-	return place{l.Group, exactDurableKey(&client.DurableKey{Key: l.Key, KeyBase64: l.KeyBase64})}
+	return place{l.Group, output.ExactKey(l.Key, l.KeyBase64)}
 }
 
 // seenFrom names the key, with its group if that is another.

@@ -3,7 +3,6 @@ package durablecmd
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -68,13 +67,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 	}
 }
 
-func exactDurableKey(k *client.DurableKey) string {
-	key, err := base64.StdEncoding.DecodeString(k.KeyBase64)
-	if err != nil || len(key) == 0 {
-		return k.Key
-	}
-	return string(key)
-}
+func exactDurableKey(k *client.DurableKey) string { return output.ExactKey(k.Key, k.KeyBase64) }
 
 func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 	switch {
@@ -96,7 +89,7 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 
 	parts := make([]string, len(outbox.Failing))
 	for n, m := range outbox.Failing {
-		to := receiverText(m.ToGroup, exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+		to := receiverText(m.ToGroup, output.ExactKey(m.To, m.ToBase64))
 		parts[n] = fmt.Sprintf("to %s, failed %s (%s), next try %s", to, format.Count(m.Failures, "time"), m.LastError, out.Relative(m.NextTry))
 	}
 	return strings.Join(parts, "; ")

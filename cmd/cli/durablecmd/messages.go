@@ -20,7 +20,7 @@ func messageView(out *output.Printer) output.View[client.DurableMessage] {
 		Columns: []output.Column[client.DurableMessage]{
 			{Title: "ID", Cell: func(m *client.DurableMessage) string { return m.ID }},
 			{Title: "TO", Cell: func(m *client.DurableMessage) string {
-				return receiverText(m.ToGroup, exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+				return receiverText(m.ToGroup, output.ExactKey(m.To, m.ToBase64))
 			}},
 			{Title: "DUE", Cell: func(m *client.DurableMessage) string { return out.Stamp(m.Due) }},
 			{Title: "BODY", Cell: func(m *client.DurableMessage) string { return abbreviateJSON(m.JSON, out.Format == "wide") }},

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm/frozen"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
@@ -53,7 +53,7 @@ type keyProgress struct {
 }
 
 func (k *keyProgress) exact() string {
-	return exactDurableKey(&client.DurableKey{Key: k.Key, KeyBase64: k.KeyBase64})
+	return output.ExactKey(k.Key, k.KeyBase64)
 }
 
 // isRefused reports whether the last response was one with 3xx or 4xx.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -68,7 +67,7 @@ func durableImport(env *command.Env) *cobra.Command {
 				in = file
 			}
 
-			if err := checkKeyFile(in, name); err != nil {
+			if err := command.CheckFirst(in, func() error { return checkKeyFile(in, name) }); err != nil {
 				return err
 			}
 			return t.run(ctx, env.Out, c, args[0], func(take func(*durablekeys.Whole) error) error { return ReadKeyFile(in, name, take) })
@@ -82,23 +81,12 @@ func durableImport(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, durableGroupNames)
 }
 
-// checkKeyFile reads a regular file once before the import, so that one with a mistake changes nothing.
+// checkKeyFile returns the first mistake in a file.
 func checkKeyFile(in io.Reader, name string) error {
-	file, isFile := in.(*os.File)
-	if !isFile {
-		return nil
-	}
-	info, statErr := file.Stat()
-	start, seekErr := file.Seek(0, io.SeekCurrent)
-	if statErr != nil || seekErr != nil || !info.Mode().IsRegular() {
-		return nil
-	}
-
-	if err := ReadKeyFile(file, name, func(*durablekeys.Whole) error { return nil }); err != nil {
+	if err := ReadKeyFile(in, name, func(*durablekeys.Whole) error { return nil }); err != nil {
 		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
 	}
-	_, err := file.Seek(start, io.SeekStart)
-	return err
+	return nil
 }
 
 // keySource passes whole keys to take.

@@ -35,14 +35,7 @@ func keyView(out *output.Printer) output.View[client.KeyValue] {
 	}
 }
 
-// exactKey returns the bytes of a listed key, also if they are not text.
-func exactKey(v *client.KeyValue) string {
-	key, err := base64.StdEncoding.DecodeString(v.KeyBase64)
-	if err != nil || len(key) == 0 {
-		return v.Key
-	}
-	return string(key)
-}
+func exactKey(v *client.KeyValue) string { return output.ExactKey(v.Key, v.KeyBase64) }
 
 // valueCell shows the beginning of a value.
 func valueCell(v *client.KeyValue) string {

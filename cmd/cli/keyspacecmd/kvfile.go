@@ -7,7 +7,6 @@ import (
 	"errors"
 	"hash/maphash"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +55,7 @@ func kvImport(env *command.Env) *cobra.Command {
 
 // importKeys checks the input if it is a file, writes its entries, and reports the counts.
 func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Reader) error {
-	if err := checkImport(ctx, in, m.input); err != nil {
+	if err := command.CheckFirst(in, func() error { return checkImport(ctx, in, m.input) }); err != nil {
 		return err
 	}
 	entries, err := openImport(in, m.input)
@@ -112,21 +111,9 @@ func eachEntry(ctx context.Context, entries *kvfile.Reader, take func(kvfile.Ent
 	return context.Cause(ctx)
 }
 
-// checkImport reads a regular file once before the import, so that a file with a mistake changes nothing. It skips a pipe, which
-// cannot be read twice.
+// checkImport returns the first mistake in a file.
 func checkImport(ctx context.Context, in io.Reader, name string) error {
-	file, isFile := in.(*os.File)
-	if !isFile {
-		return nil
-	}
-	info, statErr := file.Stat()
-	start, seekErr := file.Seek(0, io.SeekCurrent)
-	canReread := statErr == nil && seekErr == nil && info.Mode().IsRegular()
-	if !canReread {
-		return nil
-	}
-
-	entries, err := openImport(file, name)
+	entries, err := openImport(in, name)
 	if err != nil {
 		return err
 	}
@@ -134,9 +121,7 @@ func checkImport(ctx context.Context, in io.Reader, name string) error {
 	if err != nil && !errors.Is(err, kvfile.ErrIncomplete) {
 		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
 	}
-
-	_, err = file.Seek(start, io.SeekStart)
-	return err
+	return nil
 }
 
 // maxTrackedKeys bounds the memory of [duplicateKeys] to about 40 MB.

@@ -2,6 +2,7 @@ package output
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +17,15 @@ import (
 func OneLine(text string) string {
 	isControl := func(r rune) bool { return r <= ' ' || (r >= 0x7f && r <= 0x9f) }
 	return strings.Join(strings.FieldsFunc(text, isControl), " ")
+}
+
+// ExactKey returns the bytes of a key that the API has listed as text, and in base64 if it is not UTF-8.
+func ExactKey(text, encoded string) string {
+	key, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil || len(key) == 0 {
+		return text
+	}
+	return string(key)
 }
 
 // Details is a description with one labeled value per line. Empty values are omitted.

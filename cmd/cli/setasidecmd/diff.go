@@ -2,7 +2,6 @@ package setasidecmd
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,13 +62,7 @@ func (s *selection) compare(ctx context.Context, out *output.Printer, c *client.
 	return found, compared, nil
 }
 
-// exactKey returns a key with the bytes that are not UTF-8.
-func exactKey(k *client.SetAsideKey) string {
-	if exact, err := base64.StdEncoding.DecodeString(k.KeyBase64); err == nil && len(exact) > 0 {
-		return string(exact)
-	}
-	return k.Key
-}
+func exactKey(k *client.SetAsideKey) string { return output.ExactKey(k.Key, k.KeyBase64) }
 
 func diff(env *command.Env) *cobra.Command {
 	var chosen selection
