@@ -161,12 +161,7 @@ func List(summary *client.BackupSummary) string {
 
 // Holds reports whether a file has a good copy of some data: a volume's ID, or keyspace/NAME.
 func Holds(f fsm.BackupFile, data string) bool {
-	for held := range strings.SplitSeq(f.Holds, ",") {
-		if held == data {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(strings.Split(f.Holds, ","), data)
 }
 
 // Copies returns how many good copies a schedule keeps of each volume and keyspace, named as for [Holds]. What the
