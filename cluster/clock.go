@@ -52,8 +52,6 @@ type clock struct {
 type clockReading struct {
 	ahead time.Duration
 	at    time.Time // steady
-	// absent says that the member has responded without its clock, as nodes of the first release do.
-	absent bool
 }
 
 func newClock(wall func() time.Time) *clock {
@@ -125,14 +123,6 @@ func (k *clock) heard(node string, t time.Time) {
 	k.members[node] = clockReading{ahead: t.Sub(now), at: now}
 }
 
-// heardWithoutClock records a response that has no clock. Such a member counts toward
-// a quorum, or the time could never step forward in a cluster that has many of them.
-func (k *clock) heardWithoutClock(node string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.members[node] = clockReading{absent: true, at: k.steady()}
-}
-
 // knows reports whether there is a recent reading of a member's clock.
 func (k *clock) knows(node string) bool {
 	k.mu.Lock()
@@ -159,7 +149,7 @@ func (k *clock) adjust(quorum int) {
 	for node, r := range k.members {
 		if now.Sub(r.at) >= clockMaxAge {
 			delete(k.members, node)
-		} else if !r.absent {
+		} else {
 			clocks = append(clocks, r.ahead)
 		}
 	}

@@ -244,27 +244,6 @@ func TestAheadCountsEntriesThatAreAppliedLater(t *testing.T) {
 	})
 }
 
-// Nodes of the first release send 0 for their clock, so a leader among them has only its own.
-func TestTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
-	virtual(t, testTimeFollowsTheLeaderAmongNodesWithoutClocks)
-}
-
-func testTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
-	var offset atomic.Int64
-	f := newFleet(t, 3, func(c *cluster.Config) { c.Clock = func() time.Time { return time.Unix(0, 0) } })
-	upgraded := f.nodes[0]
-	upgraded.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
-	f.start(f.nodes...)
-	f.transferTo("n1", f.leader)
-	mustPut(t, upgraded.Cluster, "t")
-
-	offset.Store(int64(wrong))
-	f.until("the time has stepped forward", func() bool {
-		f.transferTo("n1", f.leader)
-		return time.Until(upgraded.Now()) > year
-	})
-}
-
 // The founder's clock is two hours ahead. Every node must know calendar time, also under another leader, and the offset must end
 // with the repair of clocks that were wrong.
 func TestOffsetIsRecorded(t *testing.T) {

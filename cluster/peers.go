@@ -251,9 +251,7 @@ func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its 
 		return its, err
 	}
 
-	if its.Clock == 0 {
-		p.replica.clock.heardWithoutClock(node)
-	} else {
+	if its.Clock != 0 {
 		p.replica.clock.heard(node, time.Unix(0, its.Clock))
 	}
 	return its, nil

@@ -171,7 +171,7 @@ func (r *reads) vouchedIndex(caller peer.Hello, callerTerm uint64) (n notice, ok
 
 func (r *reads) serveReadIndex(ctx context.Context, req []byte) ([]byte, error) {
 	r.awaitFirstEntry(ctx, r.raft)
-	callerTerm, _ := binary.Uvarint(req) // 0 from older versions
+	callerTerm, _ := binary.Uvarint(req)
 	if n, ok := r.vouchedIndex(peer.CallerFrom(ctx), callerTerm); ok {
 		return n.encode(), nil
 	}

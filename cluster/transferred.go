@@ -76,7 +76,7 @@ func (p *process) transferOnRequest(ctx context.Context, r raftTransferer, peers
 	body := strconv.AppendUint(nil, term, 10)
 	for range askAll(ctx, &p.wg, without(r.servers().names(), p.cfg.Name), func(node string) bool {
 		_, err := peers.call(ctx, p.cfg.Timing.Heartbeat, node, methodTransferred, body)
-		return err == nil // a silent or older member takes the transfer for an election
+		return err == nil // a silent member takes the transfer for an election
 	}) {
 	}
 	return nil

@@ -69,7 +69,7 @@ type lagReport struct {
 	Voters []string `json:"voters,omitempty"`
 }
 
-// callLagging passes the leader's report to a node. Releases up to 0.7.0 refuse it.
+// callLagging passes the leader's report to a node.
 var callLagging = rpc.Call[lagReport, rpc.None]{Name: methodLagging}
 
 // voterHealth gathers the facts about the voters.
