@@ -45,7 +45,7 @@ func field(b []byte) (name, value []byte, n int, err error) {
 		return nil, nil, 0, ErrShort
 	}
 	if b[i] != ':' || i == 0 {
-		return nil, nil, 0, badName(b[:i], b[i])
+		return nil, nil, 0, badName(b[i])
 	}
 	from := i + 1
 	for from < len(b) && (b[from] == ' ' || b[from] == '\t') {
@@ -82,7 +82,7 @@ func lineBreak(b []byte, i int) (int, error) {
 	return i + 2, nil
 }
 
-func badName(name []byte, next byte) error {
+func badName(next byte) error {
 	switch {
 	case next == ':':
 		return refuse(statusBadRequest, "empty header name")

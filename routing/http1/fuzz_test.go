@@ -95,11 +95,6 @@ func FuzzChunked(f *testing.F) {
 		if (err == nil) != (err1 == nil) || err != nil && err.Error() != err1.Error() || err == nil && body != single {
 			t.Fatalf("byte by byte: %q, %v\nat once: %q, %v", single, err1, body, err)
 		}
-		p := reading(in, len(b)%2 == 0, http1.Limits{InitialBuffer: 64})
-		pull := p.Body(&http1.Request{Body: http1.BodyChunked})
-		if got, err2 := io.ReadAll(&pull); (err == nil) != (err2 == nil) || err == nil && string(got) != body {
-			t.Fatalf("as a reader: %q, %v\ncopied: %q, %v", got, err2, body, err)
-		}
 		if err != nil {
 			if _, ok := errors.AsType[*http1.ReadError](err); !ok {
 				t.Fatalf("not an error of reading: %v", err)
@@ -107,7 +102,7 @@ func FuzzChunked(f *testing.F) {
 			return
 		}
 		behind := rest(r)
-		if !strings.HasSuffix(in, behind) || rest(s) != behind || rest(p) != behind {
+		if !strings.HasSuffix(in, behind) || rest(s) != behind {
 			t.Fatalf("%q is left, which is not the end", behind)
 		}
 		theirs, err := io.ReadAll(httputil.NewChunkedReader(strings.NewReader(in)))

@@ -128,10 +128,10 @@ func tolerantField(line []byte) (Field, error) {
 		i++
 	}
 	if i == len(line) {
-		return Field{}, badName(line, '\n')
+		return Field{}, badName('\n')
 	}
 	if i == 0 || line[i] != ':' {
-		return Field{}, badName(line[:i], line[i])
+		return Field{}, badName(line[i])
 	}
 
 	value := trim(line[i+1:])

@@ -116,12 +116,6 @@ func AppendStatusLine(b []byte, status int, reason []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// AppendRequestLine appends the first line of an HTTP/1.1 request.
-func AppendRequestLine(b, method, target []byte) []byte {
-	b = append(append(b, method...), ' ')
-	return append(append(b, target...), " HTTP/1.1\r\n"...)
-}
-
 // AppendField appends a field line. The caller answers for the name and value:
 // they are written as they are.
 func AppendField[N, V ~[]byte | ~string](b []byte, name N, value V) []byte {

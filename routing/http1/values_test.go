@@ -95,11 +95,10 @@ func TestAppend(t *testing.T) {
 	b := http1.AppendStatusLine(nil, 200, nil)
 	b = http1.AppendStatusLine(b, 299, []byte("Fine"))
 	b = http1.AppendStatusLine(b, 298, nil)
-	b = http1.AppendRequestLine(b, []byte("GET"), []byte("/a"))
 	b = http1.AppendField(b, "A", []byte("b"))
 	b = http1.AppendField(b, []byte("C"), "")
 	b = http1.AppendInt(b, -12)
-	if want := "HTTP/1.1 200 OK\r\nHTTP/1.1 299 Fine\r\nHTTP/1.1 298 \r\nGET /a HTTP/1.1\r\nA: b\r\nC: \r\n-12"; string(b) != want {
+	if want := "HTTP/1.1 200 OK\r\nHTTP/1.1 299 Fine\r\nHTTP/1.1 298 \r\nA: b\r\nC: \r\n-12"; string(b) != want {
 		t.Errorf("got %q, want %q", b, want)
 	}
 }
