@@ -20,9 +20,6 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 // for which Causes list the obstacles, and Reason has them in one sentence.
 type Placement = capacity.Placement
 
-// Cause is one Obstacle to a placement, such as "does not have 0.5 cores free", and the Nodes that it rules out.
-type Cause = capacity.Cause
-
 // Place chooses nodes for new instances of a group, and reserves them in the fleet. It prefers the zone and then the node
 // with the fewest instances of the group, then a disk that is not low, then the most free resources, then the fewest
 // instances of any group, then the first name. The same fleet always gives the same placement.

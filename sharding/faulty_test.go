@@ -147,7 +147,8 @@ func TestFaultyStoreLeadsOnlyAsTheLastResort(t *testing.T) {
 	k, _ := s.State().Keyspaces.Get("orders")
 
 	for want, reached := range map[string][]string{"n2": {"n1", "n2"}, "n1": {"n1"}} {
-		changes := sharding.ReplaceLeaders(s.State(), k, s.Now(), func(node string) bool { return slices.Contains(reached, node) })
+		isReached := func(node string) bool { return slices.Contains(reached, node) }
+		changes := sharding.ReplaceLeaders(s.State(), k, s.Now(), isReached, isReached)
 		other := func(c fsm.ReplicaChange) bool { return s.State().NodeWith(c.Lead) != want }
 		if len(changes) == 0 || slices.ContainsFunc(changes, other) {
 			t.Errorf("with %v reachable, %s should lead: %+v", reached, want, changes)

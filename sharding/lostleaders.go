@@ -66,7 +66,7 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores, peers Peers) func(ctx co
 func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, p *prober) (found bool) {
 	checked := map[uint64]bool{}
 	for _, k := range s.Keyspaces.All() {
-		changes := replaceLeadersOf(s, k, c.cluster.Now(), p.reached, p.responds)
+		changes := ReplaceLeaders(s, k, c.cluster.Now(), p.reached, p.responds)
 		if len(changes) == 0 {
 			continue
 		}

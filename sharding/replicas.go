@@ -343,13 +343,8 @@ func (p *placement) claim(h *host, shard int) bool {
 }
 
 // ReplaceLeaders returns the changes by which other stores lead the shards of a keyspace whose leader cannot be
-// reached.
-func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached func(node string) bool) (changes []fsm.ReplicaChange) {
-	return replaceLeadersOf(s, k, now, reached, reached)
-}
-
-// replaceLeadersOf is [ReplaceLeaders] that prefers successors which have responded just now.
-func replaceLeadersOf(s *fsm.State, k *fsm.Keyspace, now time.Time, reached, responds func(node string) bool) (changes []fsm.ReplicaChange) {
+// reached. It prefers successors which have responded just now.
+func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached, responds func(node string) bool) (changes []fsm.ReplicaChange) {
 	leads := map[uint64]int{}
 	rows := s.ReplicasOf(k.Name)
 	for _, row := range rows {

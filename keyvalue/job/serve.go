@@ -79,7 +79,7 @@ func (j *Jobs) compute(ctx context.Context, p *part, out *answer) error {
 			out.Left = append(out.Left, list...)
 			continue
 		}
-		frozen, behind, err := j.cfg.Store.FreezeGeneration(ctx, p.Keyspace, p.Generation, p.Divided, list...)
+		frozen, behind, err := j.cfg.Store.Freeze(ctx, p.Keyspace, p.Generation, p.Divided, list...)
 		if err != nil {
 			return err
 		}

@@ -84,13 +84,8 @@ func (f *Frozen) get(key string) (value string) {
 
 // Freeze returns shards that this store leads, each with all that was acknowledged before the call. In the place of one that
 // it does not lead is nil; a state that has the index behind may say who does. The shards' numbers count as long as the
-// keyspace is divided into so many, and has never been resharded: after that they mean other keys, and nil is returned.
-func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
-	return s.FreezeGeneration(ctx, keyspace, 0, divided, shards...)
-}
-
-// FreezeGeneration is [Store.Freeze] for the shards of a generation of the keyspace's layout.
-func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
+// keyspace's layout has that generation and is divided into so many: after that they mean other keys, and nil is returned.
+func (s *Store) Freeze(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
 	list, behind, err = s.freeze(ctx, keyspace, generation, divided, shards...)
 	for _, f := range list {
 		if f != nil && f.table.Oldest() != 0 {
@@ -100,7 +95,7 @@ func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint6
 	return list, behind, err
 }
 
-// freeze is [Store.FreezeGeneration] for a caller that closes all shards.
+// freeze is [Store.Freeze] for a caller that closes all shards.
 func (s *Store) freeze(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
 	list = make([]*Frozen, len(shards))
 	e := s.engine.Load()

@@ -28,7 +28,7 @@ func TestFreeze(t *testing.T) {
 		}
 		freeze := func(divided int) (found []*store.Frozen) {
 			for name, n := range w.Nodes() {
-				list, _, err := n.Store.Freeze(t.Context(), k.ID, divided, at)
+				list, _, err := n.Store.Freeze(t.Context(), k.ID, 0, divided, at)
 				if err != nil || len(list) != 1 {
 					t.Fatalf("%s: %v, %v", name, list, err)
 				}

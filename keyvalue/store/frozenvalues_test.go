@@ -76,7 +76,7 @@ func readByCursors(w *large, meanwhile func(), take func(*store.Entry)) error {
 
 func readFrozen(w *large, meanwhile func(), take func(*store.Entry)) error {
 	k := w.keyspace(lotsData)
-	list, _, err := w.store("n1").Freeze(w.t.Context(), k.ID, k.Shards, 0, 1, 2, 3)
+	list, _, err := w.store("n1").Freeze(w.t.Context(), k.ID, 0, k.Shards, 0, 1, 2, 3)
 	if err != nil {
 		return err
 	}

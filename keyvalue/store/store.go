@@ -52,7 +52,6 @@ type Log interface {
 	Append(records [][]byte) error
 	// Bounds returns the oldest and the newest record, 0 for none.
 	Bounds() (first, last uint64)
-	Read(at uint64) ([]byte, error)
 	// ReadPart reads a part of a record, without checking it.
 	ReadPart(at uint64, offset int, b []byte) error
 	// ReadCachedPart never waits for the disk.

@@ -23,19 +23,6 @@ import (
 // errOtherOwner ends a delivery that is bound to an instance which no longer owns the key.
 var errOtherOwner = errors.New("the key has another owner")
 
-// DeliverAlarm sends the request of an alarm to the owner of a durable key, and returns the status of its response. alarm
-// is the revision that set it. A timeout and a gRPC error are errors; see [Proxy.SendAlarm] for the rest.
-func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error) {
-	status, err = p.SendAlarm(ctx, durablekeys.Delivery{Group: group, Key: key, Alarm: alarm})
-	switch {
-	case fsm.KindOf(err) == durablekeys.NoTurns:
-		return http.StatusMisdirectedRequest, nil
-	case err == nil && !durablekeys.IsHTTPStatus(status):
-		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "has failed the alarm: %s", durablekeys.DescribeFailure(status))
-	}
-	return status, err
-}
-
 // SendAlarm implements [durablekeys.AlarmSender]. Like a client's request,
 // the alarm waits for the owner and wakes a group of size 0, but no access rule or rate limit applies.
 //

@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -133,7 +134,7 @@ func TestAVersionFailsTheKindOfRequestForWhichItClosesConnections(t *testing.T) 
 		for key := range 8 {
 			f.ask(getOf(fmt.Sprint("/lots/", key)))
 			f.quiet()
-			if _, err := f.p.DeliverAlarm(t.Context(), "web", fmt.Sprint(key), 3); (err != nil) != abortsAlarms {
+			if _, err := deliverAlarm(t.Context(), f.p, fmt.Sprint(key), 3); (err != nil) != abortsAlarms {
 				t.Fatalf("the alarm's error is %v", err)
 			}
 		}
@@ -193,7 +194,7 @@ func TestAlarmsThatTimeOutNameTheirSettingAndEjectNobody(t *testing.T) {
 	})
 	f.ringKeys(durablekeys.Delivery{}, durablekeys.StatusTimedOut)
 
-	if _, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); err == nil || !strings.Contains(err.Error(), "--alarm-timeout") {
+	if _, err := deliverAlarm(t.Context(), f.p, "a", 3); err == nil || !strings.Contains(err.Error(), "--alarm-timeout") {
 		t.Errorf("the error is %v", err)
 	}
 	f.p.Failures(func(instance string, failed, _ uint64, isEjected bool) {
@@ -213,7 +214,7 @@ func TestAnAlarmOutlastsTheTimeoutOfClients(t *testing.T) {
 
 	statuses := make(chan int)
 	go func() {
-		status, _ := f.p.DeliverAlarm(t.Context(), "web", "a", 3)
+		status, _ := deliverAlarm(t.Context(), f.p, "a", 3)
 		statuses <- status
 	}()
 	<-hasBegun
@@ -319,4 +320,17 @@ func TestAHandledAlarmExcusesNoTimeoutOfAClient(t *testing.T) {
 	if !isActive {
 		t.Error("the alarm is no sign of life")
 	}
+}
+
+// deliverAlarm sends the alarm of a key in the group "web", and returns the status of the response. alarm is the revision
+// that set it. A timeout and a gRPC error are errors.
+func deliverAlarm(ctx context.Context, p *proxy.Proxy, key string, alarm uint64) (status int, err error) {
+	status, err = p.SendAlarm(ctx, durablekeys.Delivery{Group: "web", Key: key, Alarm: alarm})
+	switch {
+	case fsm.KindOf(err) == durablekeys.NoTurns:
+		return http.StatusMisdirectedRequest, nil
+	case err == nil && !durablekeys.IsHTTPStatus(status):
+		return 0, fmt.Errorf("the alarm has failed: %s", durablekeys.DescribeFailure(status))
+	}
+	return status, err
 }

@@ -22,7 +22,7 @@ func TestAnOwnersSilenceIsRecorded(t *testing.T) {
 		t.Errorf("after three requests: %+v", seen)
 	}
 
-	if _, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); err == nil {
+	if _, err := deliverAlarm(t.Context(), f.p, "a", 3); err == nil {
 		t.Fatal("the alarm has succeeded")
 	}
 	if seen := f.p.Owners()["i1"]; seen.LostAlarm == 0 || seen.HasAlarm {
@@ -43,7 +43,7 @@ func TestAnyResponseToAnAlarmIsASignOfLife(t *testing.T) {
 		defer close(mayRespond)
 		eventually(t, "the alarm waits", func() bool { return f.p.Owners()["i1"].HasAlarm })
 	}()
-	if status, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); status != 500 || err != nil {
+	if status, err := deliverAlarm(t.Context(), f.p, "a", 3); status != 500 || err != nil {
 		t.Fatalf("got status %d: %v", status, err)
 	}
 	if seen := f.p.Owners()["i1"]; seen.HasAlarm || seen.Responded == 0 || seen.Served != 0 {

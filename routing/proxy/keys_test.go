@@ -140,7 +140,7 @@ func TestAPlain421IsARefusalButNotOfAnAlarm(t *testing.T) {
 	})
 	f.ask(postTo("/lots/a", "1")).want(t, 200, "")
 
-	if status, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); status != 421 || err != nil || requests.Load() != 3 {
+	if status, err := deliverAlarm(t.Context(), f.p, "a", 3); status != 421 || err != nil || requests.Load() != 3 {
 		t.Errorf("got status %d after %d requests: %v", status, requests.Load(), err)
 	}
 }
@@ -161,13 +161,13 @@ func TestAFailedAlarmIsNoFailedRequest(t *testing.T) {
 		return count
 	}
 
-	if status, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); status != 500 || err != nil {
+	if status, err := deliverAlarm(t.Context(), f.p, "a", 3); status != 500 || err != nil {
 		t.Fatalf("got status %d: %v", status, err)
 	}
 	if c := counts("i1"); c.Errors != 0 {
 		t.Errorf("the instance has %d errors", c.Errors)
 	}
-	if _, err := f.p.DeliverAlarm(t.Context(), "web", "a", 4); err == nil {
+	if _, err := deliverAlarm(t.Context(), f.p, "a", 4); err == nil {
 		t.Fatal("an alarm without a response has succeeded")
 	}
 	if c := counts(""); c.Errors != 0 || slices.Max(c.Failures[1:]) != 0 {
@@ -183,7 +183,7 @@ func TestAnAlarmReachesOnlyTheOwnerOfADurableKey(t *testing.T) {
 	f := newKeysFleet(t, fsm.Service{AllowFrom: []string{"192.0.2.0/24"}}, func(_ http.ResponseWriter, r *http.Request) {
 		got <- r.Method + " " + r.RequestURI + " " + r.Header.Get(durablekeys.StateHeader) + " " + r.Header.Get(durablekeys.AlarmHeader)
 	})
-	if status, err := f.p.DeliverAlarm(t.Context(), "web", "a\r\n", 3); status != 200 || err != nil {
+	if status, err := deliverAlarm(t.Context(), f.p, "a\r\n", 3); status != 200 || err != nil {
 		t.Fatalf("got status %d: %v", status, err)
 	}
 	if head, want := <-got, fmt.Sprintf("POST / /%d-3/k-a%%0D%%0A 3", f.epoch()); head != want {
@@ -195,7 +195,7 @@ func TestAnAlarmReachesOnlyTheOwnerOfADurableKey(t *testing.T) {
 	eventually(t, "the plan has the stop", func() bool { return f.p.AdjustedIndex() >= f.State().Index() })
 	outcome := make(chan error)
 	go func() {
-		_, err := f.p.DeliverAlarm(t.Context(), "web", "a", 4)
+		_, err := deliverAlarm(t.Context(), f.p, "a", 4)
 		outcome <- err
 	}()
 	f.awaitHeld(1)
@@ -234,7 +234,7 @@ func TestAnAlarmWaitsForAnOwnerThatHasStorage(t *testing.T) {
 
 	statuses := make(chan int, 1)
 	go func() {
-		status, _ := f.p.DeliverAlarm(t.Context(), "web", "a", 3)
+		status, _ := deliverAlarm(t.Context(), f.p, "a", 3)
 		statuses <- status
 	}()
 	eventually(t, "the alarm waits or has ended", func() bool { return f.p.Held("web") == 1 || len(statuses) > 0 })

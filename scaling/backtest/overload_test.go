@@ -32,7 +32,7 @@ func steady(rate float64, length time.Duration) (backtest.Model, backtest.Load) 
 
 func runWith(t *testing.T, m backtest.Model, load backtest.Load, s backtest.Scaler, changes ...backtest.Change) backtest.Result {
 	t.Helper()
-	r, err := backtest.RunWithChanges(t.Context(), m, load, s, changes)
+	r, err := backtest.Run(t.Context(), m, load, s, changes...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestChanges(t *testing.T) {
 		"at 1m0s, the actual fraction": {At: time.Minute, TrueShare: new(0.0)},
 		"throughput is -1":             {MaxThroughput: new(-1.0)},
 	} {
-		_, err := backtest.RunWithChanges(t.Context(), m, load, grows, []backtest.Change{c})
+		_, err := backtest.Run(t.Context(), m, load, grows, c)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}

@@ -6,12 +6,8 @@ import (
 )
 
 // Run plays the load against the model, one second at a time, while the scaler sets the size.
-func Run(ctx context.Context, m Model, load Load, scaler Scaler) (Result, error) {
-	return RunWithChanges(ctx, m, load, scaler, nil)
-}
-
-// RunWithChanges is [Run] with a model that changes while the load is played. The changes may be in any order.
-func RunWithChanges(ctx context.Context, m Model, load Load, scaler Scaler, changes []Change) (Result, error) {
+// The changes alter the model meanwhile, and may be in any order.
+func Run(ctx context.Context, m Model, load Load, scaler Scaler, changes ...Change) (Result, error) {
 	changes, err := checkedChanges(m, changes)
 	if err != nil {
 		return Result{}, err

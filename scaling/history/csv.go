@@ -12,9 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/loadcsv"
 )
 
-// MaxCSVBytes is the size of the largest CSV file.
-const MaxCSVBytes = loadcsv.MaxBytes
-
 const maxMetrics = loadcsv.MaxMetrics
 
 // columns returns the names of the columns after the time, and where each is kept.

@@ -163,7 +163,7 @@ func (s *study) play(ctx context.Context, c contender) (client.BacktestRun, erro
 		scored := t.PerSecond[int(m.Warmup.Seconds()):]
 		share := float64(len(scored)) / s.report.Scored.Std().Seconds()
 		m.Points = int(math.Ceil(share * float64(s.model.Points)))
-		r, err := backtest.RunWithChanges(ctx, m, t.Load, c.scaler, s.changesFor(&t))
+		r, err := backtest.Run(ctx, m, t.Load, c.scaler, s.changesFor(&t)...)
 		if err != nil {
 			return run, err
 		}

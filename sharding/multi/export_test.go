@@ -34,3 +34,6 @@ func (m *Message) WithoutMarks() *Message {
 	m.have = nil
 	return m
 }
+
+// Asks reports whether the message is a question.
+func (m *Message) Asks() bool { return m.asks }

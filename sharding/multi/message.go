@@ -86,9 +86,6 @@ func ReadMessages(b []byte) (list []*Message, err error) {
 // Shard is what the message is about.
 func (m *Message) Shard() replica.ID { return m.shard }
 
-// Asks reports whether the message is a question.
-func (m *Message) Asks() bool { return m.asks }
-
 // Size is about what the message takes.
 func (m *Message) Size() (bytes int) {
 	for _, e := range m.entries {
@@ -96,9 +93,6 @@ func (m *Message) Size() (bytes int) {
 	}
 	return bytes + 100
 }
-
-// More reports whether another answer follows when the sender is asked again.
-func (m *Message) More() bool { return m.more }
 
 // Refuse answers a question about a shard that the store does not have.
 func (m *Message) Refuse() *Message {

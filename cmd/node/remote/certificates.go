@@ -33,8 +33,8 @@ type HostTLS struct {
 	Token string `json:"token,omitempty"`
 }
 
-// NodeTLS is one node's response to [Certificates.Ask].
-type NodeTLS struct {
+// nodeTLS is one node's response.
+type nodeTLS struct {
 	Node string
 	// Hosts omits the hosts for which the node has nothing. It is nil if the node did not respond.
 	Hosts map[string]HostTLS
@@ -62,12 +62,6 @@ func (c *Certificates) Serve(source CertificateSource) {
 		}
 		return found, nil
 	})
-}
-
-// Ask returns the certificates and challenges for some hosts on each node that is not down and has an HTTP or HTTPS
-// listener, sorted by node. Draining nodes count, because they still accept traffic. It returns within a second.
-func (c *Certificates) Ask(ctx context.Context, hosts []string) []NodeTLS {
-	return c.ask(ctx, hosts, func(n *fsm.Node) bool { return n.HTTP != "" || n.HTTPS != "" })
 }
 
 // Fingerprints returns, by node and host, the fingerprints of the certificates that the nodes serve. It has every node
@@ -104,15 +98,16 @@ func (c *Certificates) Lacking(ctx context.Context, host string, challenge fsm.C
 	return nodes
 }
 
-// ask asks the chosen nodes all at once: with a limit, frozen nodes could use up the time of the others.
-func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm.Node) bool) []NodeTLS {
+// ask asks the chosen nodes that are not down. Draining nodes count, because they still accept traffic. It asks all at
+// once: with a limit, frozen nodes could use up the time of the others.
+func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm.Node) bool) []nodeTLS {
 	ctx, cancel := context.WithTimeout(ctx, certificatesTimeout)
 	defer cancel()
 
-	var nodes []NodeTLS
+	var nodes []nodeTLS
 	for name, row := range c.cluster.State().Nodes.All() {
 		if row.State != fsm.NodeStateDown && chosen(row) {
-			nodes = append(nodes, NodeTLS{Node: name})
+			nodes = append(nodes, nodeTLS{Node: name})
 		}
 	}
 
@@ -124,8 +119,7 @@ func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm
 	return nodes
 }
 
-// askNode asks one node about all hosts, in as many calls as that takes. It returns nil if a call fails, as it
-// does on a release without the call.
+// askNode asks one node about all hosts, in as many calls as that takes. It returns nil if a call fails.
 func (c *Certificates) askNode(ctx context.Context, node string, hosts []string) map[string]HostTLS {
 	found := map[string]HostTLS{}
 	for some := range slices.Chunk(hosts, maxHostsPerCall) {

@@ -154,7 +154,7 @@ func TestWireFormat(t *testing.T) {
 	audit.Serve(w, w.handlers["audit"])
 	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
 	remote.NewBridges(w, "m1").Open(ctx, netip.MustParseAddr("192.0.2.1"), []int{5432, 6379})
-	remote.NewCertificates(w).Ask(ctx, []string{"shop.example.com"})
+	remote.NewCertificates(w).Fingerprints(ctx, []string{"shop.example.com"})
 	_, _ = remote.NewChecks(w).Of(ctx, instance)
 	_, _ = remote.NewHeartbeats("n1", w, nil).Heartbeat(ctx, "web-1", client.Heartbeat{Status: client.HeartbeatPass})
 	remote.NewConditions(w).Collect(ctx, 7)

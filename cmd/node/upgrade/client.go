@@ -100,7 +100,7 @@ func explainDial(dataDir string, err error) error {
 	switch {
 	case isAbsent(err), errors.Is(err, errors.ErrUnsupported):
 		return fsm.Errorf(fsm.NotFound, "data directory", dataDir, "has no running node that can be upgraded in place").
-			WithHint("check --data-dir; upgrades in place need Linux and a release after 0.3.0, so otherwise restart the node: systemctl restart paceline")
+			WithHint("check --data-dir; upgrades in place need Linux, so otherwise restart the node: systemctl restart paceline")
 	case errors.Is(err, fs.ErrPermission):
 		return fsm.Errorf(fsm.Forbidden, "data directory", dataDir, "is not accessible").
 			WithHint("run the command with sudo, or as the node's user")

@@ -136,7 +136,7 @@ type message struct {
 	// Force is that of the request.
 	Force    bool     `json:"force,omitempty"`
 	Settings settings `json:"settings,omitzero"`
-	// KeysAddr is where instances reach their durable keys. A release without them sends none.
+	// KeysAddr is where instances reach their durable keys.
 	KeysAddr string `json:"keysAddr,omitempty"`
 }
 

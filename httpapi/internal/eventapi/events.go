@@ -102,7 +102,7 @@ func (h *Handlers) followEvents(c *api.Call, out *api.Stream) error {
 			}
 			continue
 		}
-		next, err := h.sendEvents(c, out, sets, at, keep)
+		next, err := h.sendEvents(out, sets, at, keep)
 		if err != nil {
 			return io.EOF
 		}
@@ -118,7 +118,7 @@ func (h *Handlers) followEvents(c *api.Call, out *api.Stream) error {
 
 // sendEvents sends what is new in the sets and returns the reader's place
 // after it.
-func (h *Handlers) sendEvents(c *api.Call, out *api.Stream, sets []fsm.ChangeSet, at place, keep func(*client.Event) bool) (place, error) {
+func (h *Handlers) sendEvents(out *api.Stream, sets []fsm.ChangeSet, at place, keep func(*client.Event) bool) (place, error) {
 	for _, set := range sets {
 		for _, e := range EventsOf(h.deps.Kinds, set) {
 			here, _ := placeOf(e.ID)

@@ -115,7 +115,7 @@ func standaloneName(template string) string {
 func (h *Handlers) place(c *api.Call, s *fsm.State, req client.LaunchRequest, check func(*fsm.State) (*fsm.Group, *fsm.Template, error)) (fsm.Launch, error) {
 	g, t, err := check(s)
 	if t != nil && t.Driver != fsm.DriverDocker { // a container's deployer chooses its command anyway
-		err = cmp.Or(h.checkLoaders(c, req.Environment), err)
+		err = cmp.Or(h.checkLoaders(req.Environment), err)
 	}
 	if err != nil {
 		return fsm.Launch{}, err
@@ -130,7 +130,7 @@ func (h *Handlers) place(c *api.Call, s *fsm.State, req client.LaunchRequest, ch
 }
 
 // checkLoaders refuses extra variables that make programs load code, unless this node allows them.
-func (h *Handlers) checkLoaders(c *api.Call, environment map[string]string) error {
+func (h *Handlers) checkLoaders(environment map[string]string) error {
 	isAllowed := func(name string) bool { return permit.AllowsVariable(h.deps.AllowEnv, name) }
 	refused := slices.DeleteFunc(fsm.Loaders(environment), isAllowed)
 	if len(refused) == 0 {

@@ -131,7 +131,7 @@ func (h *Handlers) CheckBatchFits(b *api.Batch, c *api.Call) error {
 	for _, put := range b.Command.Keyspaces {
 		replicas[put.Keyspace.Name] = put.Keyspace.Replicas
 	}
-	return reshardRefusal(b, h.checkReshardsFit(c.Ctx, c, b.State, b.ReshardBytes, replicas))
+	return reshardRefusal(b, h.checkReshardsFit(c.Ctx, b.State, b.ReshardBytes, replicas))
 }
 
 // reshardRefusal returns the error for a reshard that cannot start. Unless the request allows reshards, another layout

@@ -202,13 +202,13 @@ func (h *Handlers) estimateReshard(ctx context.Context, c *api.Call, change layo
 func (h *Handlers) estimateBesideOthers(ctx context.Context, c *api.Call, change layoutChange) (store.ReshardEstimate, error) {
 	estimate, err := h.estimateReshard(ctx, c, change)
 	if err == nil && estimate.Refusal == nil {
-		estimate.Refusal = h.checkReshardsFit(ctx, c, change.state, estimate.NodeBytes, nil)
+		estimate.Refusal = h.checkReshardsFit(ctx, change.state, estimate.NodeBytes, nil)
 	}
 	return estimate, err
 }
 
 // checkReshardsFit is [store.Store.CheckReshardsFit] for reshards that each fit alone.
-func (h *Handlers) checkReshardsFit(ctx context.Context, c *api.Call, s *fsm.State, nodeBytes int64, replicas map[string]int) error {
+func (h *Handlers) checkReshardsFit(ctx context.Context, s *fsm.State, nodeBytes int64, replicas map[string]int) error {
 	if h.deps.Keys == nil || nodeBytes == 0 {
 		return nil
 	}

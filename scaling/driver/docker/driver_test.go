@@ -146,7 +146,7 @@ func TestDigestOutlivesItsTag(t *testing.T) {
 	registry := n.withRegistry(t)
 	_, err := ask("POST", "/images/"+own+"/app/tag?repo="+own+"/moved", nil)
 	must(t, err)
-	s.Image, err = n.Resolve(t.Context(), own+"/moved")
+	s.Image, err = n.ResolveWithLogin(t.Context(), own+"/moved", "")
 	must(t, err)
 	_, digest, _ := strings.Cut(s.Image, "@sha256:")
 	t.Cleanup(func() { _, _ = ask("DELETE", "/images/"+own+"/moved:paceline-"+digest, nil) })
@@ -156,9 +156,9 @@ func TestDigestOutlivesItsTag(t *testing.T) {
 
 	s.ID, s.Image = "b", registry+"allowed@sha256:"+digest
 	n.refuses(t, s, fsm.NotFound, "does not exist")
-	_, err = n.Resolve(t.Context(), registry+"absent")
+	_, err = n.ResolveWithLogin(t.Context(), registry+"absent", "")
 	wantError(t, err, fsm.NotFound, "does not exist")
-	_, err = n.Resolve(t.Context(), "127.0.0.1:1/down")
+	_, err = n.ResolveWithLogin(t.Context(), "127.0.0.1:1/down", "")
 	wantError(t, err, fsm.Unavailable, "refused")
 	n.refuses(t, driver.Spec{ID: "c", Image: own + "/app"}, fsm.Invalid, "command specified")
 }

@@ -67,7 +67,7 @@ func TestOnlyOwnImagesThatNoVersionNeedsAreRemoved(t *testing.T) {
 	_, err := ask("DELETE", "/images/"+registry+"/pulled", nil)
 	must(t, err)
 	importImage(t, built, "built here")
-	local, err := n.Resolve(t.Context(), built)
+	local, err := n.ResolveWithLogin(t.Context(), built, "")
 	must(t, err)
 	_, localID, _ := strings.Cut(local, "@sha256:")
 	pinTag := built + ":paceline-" + localID

@@ -55,12 +55,8 @@ func (d *Driver) Keep(ctx context.Context, local Stored) error {
 	return d.keep(ctx, img, ref)
 }
 
-// Resolve returns an image's reference with the digest that its tag stands for now. It pulls nothing.
-func (d *Driver) Resolve(ctx context.Context, text string) (string, error) {
-	return d.ResolveWithLogin(ctx, text, "")
-}
-
-// ResolveWithLogin is [Driver.Resolve] with USER:PASSWORD for the image's registry.
+// ResolveWithLogin returns an image's reference with the digest that its tag stands for now. It pulls nothing.
+// login is USER:PASSWORD for the image's registry, or "".
 func (d *Driver) ResolveWithLogin(ctx context.Context, text, login string) (string, error) {
 	ref, err := d.allowedImage(text)
 	if err != nil || ref.Digest != "" {

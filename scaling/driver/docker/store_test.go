@@ -122,7 +122,7 @@ func TestLocalImageIsNeverReplaced(t *testing.T) {
 			id := s.image.ID
 			n := s.open(t, "shop/")
 
-			pin, err := n.Resolve(t.Context(), "shop/web:1.4")
+			pin, err := n.ResolveWithLogin(t.Context(), "shop/web:1.4", "")
 			if err != nil || pin != "shop/web:1.4@"+id {
 				t.Errorf("pinned to %s, %v", pin, err)
 			}
@@ -142,7 +142,7 @@ func TestPulledImageFollowsItsRegistry(t *testing.T) {
 		"containerd": func() *store { return containerd(`{"Pull":[{"Repository":"docker.io/shop/web"}]}`) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			pin, err := newStore().open(t, "shop/").Resolve(t.Context(), "shop/web:1.4")
+			pin, err := newStore().open(t, "shop/").ResolveWithLogin(t.Context(), "shop/web:1.4", "")
 			if err != nil || pin != "shop/web:1.4@"+publicID {
 				t.Errorf("a public image is pinned to %s, %v", pin, err)
 			}
@@ -151,7 +151,7 @@ func TestPulledImageFollowsItsRegistry(t *testing.T) {
 			private := newStore()
 			private.registry = http.StatusUnauthorized
 			n := private.open(t, "docker.io/shop/")
-			pin, err = n.Resolve(t.Context(), "docker.io/shop/web:1.4")
+			pin, err = n.ResolveWithLogin(t.Context(), "docker.io/shop/web:1.4", "")
 			if err != nil || pin != "docker.io/shop/web:1.4@"+manifestID {
 				t.Errorf("a private image is pinned to %s, %v", pin, err)
 			}
@@ -159,7 +159,7 @@ func TestPulledImageFollowsItsRegistry(t *testing.T) {
 
 			down := newStore()
 			down.registry = http.StatusInternalServerError
-			_, err = down.open(t, "shop/").Resolve(t.Context(), "shop/web:1.4")
+			_, err = down.open(t, "shop/").ResolveWithLogin(t.Context(), "shop/web:1.4", "")
 			wantError(t, err, fsm.Unavailable, "the registry got")
 		})
 	}
@@ -182,7 +182,7 @@ func TestAllowedImagesInAnySpelling(t *testing.T) {
 		{"shop/web", "shop/web/other", false},
 		{"*", "docker.io/library/paceline-artifact", false},
 	} {
-		_, err := classic().open(t, c.pattern).Resolve(t.Context(), c.image+"@"+configID)
+		_, err := classic().open(t, c.pattern).ResolveWithLogin(t.Context(), c.image+"@"+configID, "")
 		if (err == nil) != c.allowed {
 			t.Errorf("%+v: %v", c, err)
 		}
@@ -210,7 +210,7 @@ func TestAPIVersionFollowsAnUpgradeOfTheEngine(t *testing.T) {
 
 	for _, v := range []string{"1.41", "1.52"} {
 		version.Store(v)
-		_, err := n.Resolve(t.Context(), own+"/app")
+		_, err := n.ResolveWithLogin(t.Context(), own+"/app", "")
 		must(t, err)
 	}
 }
@@ -250,6 +250,6 @@ func TestSocketProxyThatRefusesPings(t *testing.T) {
 	}))
 
 	drivertest.Eventually(t, "the refusal counts as a response", func() bool { return n.Ping(t.Context()) == nil })
-	_, err := n.Resolve(t.Context(), own+"/app")
+	_, err := n.ResolveWithLogin(t.Context(), own+"/app", "")
 	must(t, err)
 }
