@@ -85,7 +85,7 @@ func (f *keysFleet) epoch() uint64 { return f.State().ShardsOf("web")[0].Epoch }
 func TestOnlyTheProxyNamesAKeysStorageAndAlarm(t *testing.T) {
 	f := newKeysFleet(t, fsm.Service{}, describesRequest)
 	forged := getOf("/lots/a%2Fb", durablekeys.StateHeader+": /1/k-c", durablekeys.AlarmHeader+": 1")
-	f.ask(forged).want(t, 200, fmt.Sprintf("GET /lots/a%%2Fb|/%d/k-a%%2Fb||", f.epoch()))
+	f.ask(forged).want(t, 200, fmt.Sprintf("GET /lots/a%%2Fb|/%d/b-YS9i||", f.epoch()))
 
 	f.ask(getOf("/lots/"+strings.Repeat("k", durablekeys.MaxKey+1))).wantProblem(t, 400, "a durable key has 1 to 1024")
 	f.ask(getOf("/state/1/k-a", "Authorization: Bearer web")).want(t, 200, fmt.Sprintf("GET /state/1/k-a|/%d/k-1||Bearer web", f.epoch()))
@@ -186,7 +186,7 @@ func TestAnAlarmReachesOnlyTheOwnerOfADurableKey(t *testing.T) {
 	if status, err := deliverAlarm(t.Context(), f.p, "a\r\n", 3); status != 200 || err != nil {
 		t.Fatalf("got status %d: %v", status, err)
 	}
-	if head, want := <-got, fmt.Sprintf("POST / /%d-3/k-a%%0D%%0A 3", f.epoch()); head != want {
+	if head, want := <-got, fmt.Sprintf("POST / /%d-3/b-YQ0K 3", f.epoch()); head != want {
 		t.Errorf("the owner got %q, want %q", head, want)
 	}
 
