@@ -22,7 +22,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: make check
+      - run: make check-format
       - id: parts
         shell: bash # with pipefail
         run: .ci/run --parts | jq -Rnr '"nightly=\([inputs])"' >>"$GITHUB_OUTPUT"

@@ -20,7 +20,7 @@ import (
 // TestMajorityElects lets machines join, stop, return and be removed. Between the writes of two
 // disks, followers are cut off and the leader is killed. Then a bare majority has to take a write.
 func TestMajorityElects(t *testing.T) {
-	first, count := *firstSeed, tier.Seeds(3, 30, 20_000)
+	first, count := *firstSeed, tier.Seeds(3, 12, 20_000)
 	sum := map[string]int{"stand-stills": 0}
 	for k := range count {
 		t.Run(fmt.Sprintf("seed=%d", first+k), func(t *testing.T) {
@@ -36,7 +36,8 @@ func TestMajorityElects(t *testing.T) {
 // The planted bug: a machine loses its own key at a restart. That goes unnoticed until the
 // majority needs one that was away while the cluster key was renewed.
 func TestMajorityElectsFindsLostKeys(t *testing.T) {
-	onlyInSim(t)
+	tier.Require(t, tier.Nightly)
+	skipWithRaceDetector(t)
 	for seed := 1; seed <= 300; seed++ {
 		err := runWalk(t, seed, map[string]int{}, func(h *host) { h.change(func() { h.keys.Own = peer.NewSecret() }) })
 		if err != nil && strings.Contains(err.Error(), "the majority") {

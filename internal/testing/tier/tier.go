@@ -18,7 +18,7 @@ type Tier int
 const (
 	// Quick is "make test" and a plain "go test". It needs no root, Docker or installed program.
 	Quick Tier = iota
-	// CI is ".ci/run". It adds real processes, other people's programs and the releases.
+	// CI is ".ci/run". It adds the longer tests, real processes under faults, and installed programs.
 	CI
 	// Nightly is "make nightly". It adds the long forms.
 	Nightly
