@@ -109,42 +109,36 @@ run_stage() {
   fi
 }
 
-# run_round STAGE... runs stages side by side.
-run_round() {
-  local stage pid pids=()
+# start_stage STAGE starts a stage in the background. Its process is then in $!.
+start_stage() {
   export TIER=ci
-  for stage; do
-    if [[ $stage == nightly-* ]]; then
-      TIER=nightly
-    fi
-    prepare_for "$stage"
-  done
-
-  for stage; do
-    "$BASH" .ci/run --call run_stage "$stage" &
-    pids+=($!)
-  done
-  for pid in "${pids[@]}"; do
-    wait "$pid" || record FAIL round "(a stage of \"$*\" broke off)"
-  done
+  if [[ $1 == nightly-* ]]; then
+    TIER=nightly
+  fi
+  prepare_for "$1"
+  "$BASH" .ci/run --call run_stage "$1" &
 }
 
-# run_stages STAGE... runs the stages in the order of their rounds. Each nightly part is a round.
-# A name without its number stands for all its slices.
-run_stages() {
-  local round stage chosen
-  for round in "${ROUNDS[@]}" "${NIGHTLY[@]}"; do
-    chosen=()
-    for stage in $round; do
-      if is_in "$stage" "$@" || is_in "${stage%-[0-9]*}" "$@"; then
-        chosen+=("$stage")
-      fi
-    done
+await_stage() { wait "$2" || record FAIL "$1" "(the stage broke off)"; }
 
-    if ((${#chosen[@]} > 0)); then
-      run_round "${chosen[@]}"
+# run_stages STAGE... runs stages in their usual order. A name without its number stands for all its slices.
+run_stages() {
+  local stage linter=
+  if is_in lint "$@"; then
+    start_stage lint
+    linter=$!
+  fi
+
+  for stage in "${STAGES[@]}" "${NIGHTLY[@]}"; do
+    if [[ $stage != lint ]] && { is_in "$stage" "$@" || is_in "${stage%-[0-9]*}" "$@"; }; then
+      start_stage "$stage"
+      await_stage "$stage" $!
     fi
   done
+
+  if [[ -n $linter ]]; then
+    await_stage lint "$linter"
+  fi
 }
 
 # check_programs fails a run that could install programs, and still skipped a step or a test for want of one. It does not install Docker.
@@ -197,14 +191,14 @@ main() {
     printf '%s\n' "${NIGHTLY[@]}"
     exit
     ;;
-  '') set -- ${ROUNDS[*]} ;;
+  '') set -- "${STAGES[@]}" ;;
   nightly) set -- "${NIGHTLY[@]}" ;;
   esac
 
   local stage
   for stage; do
-    if ! is_in "$stage" "${ROUNDS[@]}" "${NIGHTLY[@]}" "${NIGHTLY[@]%-[0-9]*}"; then
-      echo "there is no stage \"$stage\"; choose from: ${ROUNDS[*]} ${NIGHTLY[*]}" >&2
+    if ! is_in "$stage" "${STAGES[@]}" "${NIGHTLY[@]}" "${NIGHTLY[@]%-[0-9]*}"; then
+      echo "there is no stage \"$stage\"; choose from: ${STAGES[*]} ${NIGHTLY[*]}" >&2
       exit 2
     fi
   done
@@ -218,7 +212,7 @@ main() {
   install_all "$@" &
   local installer=$!
   if [[ $1 == build ]]; then
-    run_round build
+    run_stages build
     shift
   fi
   wait "$installer"
