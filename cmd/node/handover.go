@@ -99,6 +99,7 @@ func (n *Node) takeOver(ctx, run context.Context) error {
 	}
 	if !n.cluster.HasLevel() {
 		n.handover.releaseRuns = func() {}
+		n.handover.lacksBridges.Store(n.internal != nil)
 		n.startAtLevel(run)
 		return nil
 	}
@@ -132,9 +133,10 @@ func (n *Node) releaseSockets(ctx context.Context) {
 	go func() {
 		select {
 		case <-n.started:
+		case <-n.cluster.Done():
 		case <-ctx.Done():
 		}
-		if n.handover.lacksBridges.Load() {
+		if n.started.isOpen() && n.handover.lacksBridges.Load() {
 			n.internal.AwaitBridges(ctx, takeoverGrace)
 		}
 		n.env.Sockets.Release()
