@@ -50,7 +50,7 @@ var (
 )
 
 // simSeeds is the number of seeds of TestSeeds. Other tests derive theirs from it.
-func simSeeds() int { return tier.Seeds(1, 3, 2000) }
+func simSeeds() int { return tier.Seeds(1, 6, 2000) }
 
 // onlyInSim skips a test that takes too long for `make test`, or with the race detector.
 func onlyInSim(t *testing.T) {
