@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -69,17 +68,30 @@ func foreignNode(d *diagnosis) {
 
 // upgradeBlocked names the members that are down while the feature level waits for all of them.
 func upgradeBlocked(d *diagnosis) {
-	level := d.State.Level()
-	if level == 0 || level >= fsm.NewestLevel || len(d.levelHolders()) > 0 {
+	if !d.awaitsUpgrades() {
 		return
 	}
 
 	for _, m := range d.Cluster.Members {
 		if n := d.nodeNamed[m.Name]; n.isDown() {
-			d.report(n.name, n.since, fmt.Sprintf("start it with the new version; if it is permanently gone: paceline node remove %s", n.name),
+			d.report(n.name, n.since, d.upgradeHint(n.name),
 				"the features of this version stay off until every member has run it, and node %s is down", n.name)
 		}
 	}
+}
+
+// awaitsUpgrades reports whether the feature level would rise if every member ran this version.
+func (d *diagnosis) awaitsUpgrades() bool {
+	level := d.State.Level()
+	return level > 0 && level < fsm.NewestLevel && len(d.levelHolders()) == 0
+}
+
+// upgradeHint is the remedy for an absent node during an upgrade, or "". Its old binary may not know the cluster's level.
+func (d *diagnosis) upgradeHint(name string) string {
+	if !d.awaitsUpgrades() {
+		return ""
+	}
+	return "start it with the new version; if it is permanently gone: paceline node remove " + name
 }
 
 // levelHolders returns the members that hold the cluster at its feature level.

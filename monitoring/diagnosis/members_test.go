@@ -52,9 +52,14 @@ func TestDeadMemberBlocksTheUpgrade(t *testing.T) {
 		c.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Term: fsmtest.Term})
 
 		cluster := client.ClusterStatus{Leader: "n1", Members: []client.Member{{Name: "n1"}, {Name: "n2"}}}
-		warnings := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: c.State(), Cluster: cluster}).Warnings
-		if len(warnings) != want || (want > 0 && warnings[0].Code != "upgrade_blocked") {
-			t.Errorf("at level %d the warnings are %+v", level, warnings)
+		found := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: c.State(), Cluster: cluster})
+		if len(found.Warnings) != want || (want > 0 && found.Warnings[0].Code != "upgrade_blocked") {
+			t.Errorf("at level %d the warnings are %+v", level, found.Warnings)
+		}
+
+		advice := []string{"restart it;", "start it with the new version;"}[want]
+		if len(found.Problems) != 1 || !strings.HasPrefix(found.Problems[0].Hint, advice) {
+			t.Errorf("at level %d the problems are %+v, want the hint %q", level, found.Problems, advice)
 		}
 	}
 }

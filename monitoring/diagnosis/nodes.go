@@ -107,7 +107,7 @@ func (d *diagnosis) absentHint(n *node) string {
 		return hint
 	}
 
-	restart := cmp.Or(d.holderHint(n), d.discardHint(n.name), restartHint(n.name))
+	restart := cmp.Or(d.holderHint(n), d.discardHint(n.name), d.upgradeHint(n.name), restartHint(n.name))
 	successor := d.successorOf(n)
 	if held := d.State.VolumesOn(n.name); successor != "" && len(held) > 0 {
 		return fmt.Sprintf("node %s now has its address; if that is the same machine under a new name, run `paceline volume adopt %s %[1]s --force`, then `paceline node remove %[3]s`", successor, held[0], n.name)
