@@ -26,3 +26,9 @@ var retentionRules = []fsmtest.Rule{
 func TestRetentionRules(t *testing.T) {
 	fsmtest.CheckRules(t, retentionRules, "Outage|Aging|ReceiptsAge|Overdue")
 }
+
+func TestRules(t *testing.T) {
+	fsmtest.CheckRules(t, []fsmtest.Rule{
+		{Name: "full memory admits upkeep", File: "../../keyvalue/store/admit.go", With: "!b.isUpkeep", Without: "true"},
+	}, "^TestAFullStore")
+}

@@ -474,7 +474,8 @@ func TestErasureFinishesOnATightDiskUnderWrites(t *testing.T) {
 				t.Fatalf("the pass does not end: %q", w.force("id"))
 			}
 			if first, _ := log.Bounds(); first == 1 && w.force("id")["n1"] == "" && log.Size() > 66*mib { // it has begun
-				_, _ = w.update("n1", "busy", set(0, "large", fmt.Sprintf(`"%d%s"`, n, strings.Repeat("y", mib-100)))) // a full store refuses it
+				// It adds no data, which the limit on large values would refuse. A full store still does.
+				_, _ = w.update("n1", "large0", set(0, "large", fmt.Sprintf(`"%04d%s"`, n, strings.Repeat("y", mib/2-4))))
 			}
 			pass(10 * time.Millisecond)
 		}

@@ -15,7 +15,6 @@ var rules = []fsmtest.Rule{
 	{Name: "a read rests on a write of its leader", File: "durableserve.go", With: "len(b.tx.writes) > 0", Without: "true"},
 	{Name: "other writes are refused", File: "durable.go", With: "r.op != opDurable", Without: "false"},
 	{Name: "a recovery renews the epochs", File: "../../fsm/store_replicas.go", With: "c.Changes[n].Alone && k.Staged == nil", Without: "false"},
-	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
 	{Name: "a new leader searches for alarms", File: "durablehook.go", With: "s.Leads()", Without: "false"},
 	{Name: "an alarm that was passed is found again", File: "../../durablekeys/scheduler/scheduler.go", With: "running.foundAgain[job.Shard] = at", Without: ""},
