@@ -39,7 +39,9 @@ func markerOf(s *volumes.Store, id volumes.Identity) string {
 	return filepath.Join(filepath.Dir(s.DataDir(id)), "volume.json")
 }
 
-func rowsOf(s *volumes.Store, id volumes.Identity) string { return filepath.Join(s.DataDir(id), "rows") }
+func rowsOf(s *volumes.Store, id volumes.Identity) string {
+	return filepath.Join(s.DataDir(id), "rows")
+}
 
 // usedStore returns a store whose volume has been seen with a file.
 func usedStore(t *testing.T) *volumes.Store {
