@@ -63,12 +63,22 @@ func newMemory() *memory {
 // while it waits, while it is written, and in the log's buffer.
 const limitPerUnwritten = 32
 
+// valueBytes returns what the values of all shards take if they are in memory. The counters have less while the store
+// opens: until a shard knows its keyspace, it leaves in the log whatever may be a durable key's.
+func (e *engine) valueBytes() (bytes int64) {
+	e.each(func(s *shard) {
+		size := s.memorySize()
+		bytes += int64(size.Bytes - size.TombstoneBytes)
+	})
+	return bytes
+}
+
 // setLimit counts what the log has brought back, and sets the limit. A store that an earlier release has filled may grow
 // by a third beyond that, so that an upgrade refuses no writes.
 func (e *engine) setLimit(cfg Config) {
 	e.each((*shard).recount)
 	if e.self.Inherited == 0 {
-		e.self.Inherited = max(1, e.memory.bytes.Load()-e.memory.tombstones.Load())
+		e.self.Inherited = max(1, e.valueBytes())
 	}
 	if cfg.MemoryLimit == 0 {
 		return
