@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// DoorsWith lists the open doors that a node would have with another configuration and driver.
+// DoorsWith lists the insecure settings that a node would have with another configuration and driver.
 func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 	return statusView{cfg: &c, cluster: n.cluster, drivers: drivers{d}}.insecure()
 }

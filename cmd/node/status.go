@@ -72,7 +72,7 @@ func diskProblem(own []fsm.NodeCondition) string {
 	return ""
 }
 
-// insecure lists what strangers can do at this node, a sentence for each open door.
+// insecure lists what unauthenticated clients can do at this node, one sentence for each insecure setting.
 func (v statusView) insecure() (doors []string) {
 	if v.cluster.HasKey() && !v.cluster.Closed() {
 		doors = append(doors, "anyone who can reach the peer ports controls the cluster, until all nodes have the cluster key: "+cmp.Or(v.cluster.Missing(), "securing the cluster now"))
@@ -96,7 +96,7 @@ func (v statusView) insecure() (doors []string) {
 // exposer is a driver that knows whether its instances can read a file.
 type exposer interface{ Exposes(file string) bool }
 
-// exposedKeys lists the keys of this node that uploaded programs can read, as open doors.
+// exposedKeys lists the keys of this node that uploaded programs can read, as warnings.
 func (v statusView) exposedKeys() (doors []string) {
 	c := v.cfg
 	for _, each := range v.drivers {
@@ -122,7 +122,7 @@ func (v statusView) exposedKeys() (doors []string) {
 	return doors
 }
 
-// logInsecure logs each open door. One that was left open on purpose for the programs of this machine is no warning.
+// logInsecure logs each insecure setting. One that was chosen on purpose for the programs of this machine is no warning.
 func (v statusView) logInsecure(ctx context.Context, log *slog.Logger) {
 	level := slog.LevelWarn
 	if v.cluster.Closed() {
