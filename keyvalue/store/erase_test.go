@@ -628,6 +628,7 @@ func TestErasureIsDailyAndOutlastsRestarts(t *testing.T) {
 // A reshard that never ends keeps the proof from being complete, but not values from leaving the disks.
 func TestErasureFallsBackWhenItCannotCatchUp(t *testing.T) {
 	withSecrets(t, threeDisks(), func(t *testing.T, w erasing) {
+		pass(2 * time.Minute) // a store that has just started reports no backlog
 		w.deleteAlice()
 		defer w.stickReshard().Store(false)
 		w.wantWaiting("id", "n2", "being resharded")
@@ -636,6 +637,11 @@ func TestErasureFallsBackWhenItCannotCatchUp(t *testing.T) {
 		w.age(3 * time.Hour)
 		w.wantSecrets(nil, w.disks...)
 		w.wantWaiting("id", "n2", "being resharded")
+
+		n2 := w.Nodes()["n2"]
+		if backlog := n2.Store.Eraser().Backlog(); backlog.Since.IsZero() || n2.Now().Sub(backlog.Since) < 3*time.Hour {
+			t.Errorf("a pass that has not caught up has cleared the backlog: %+v", backlog)
+		}
 	})
 }
 
