@@ -248,10 +248,10 @@ func TestLargeValuesSurviveWritesDuringASlowRewrite(t *testing.T) {
 	withLargeValues(t, []*storetest.Disk{{}}, func(_ *testing.T, w *large) {
 		w.disks[0].Spoil("first", storetest.ReadFault{Delay: time.Second})
 		w.force("first")
-		for round := range 100 {
-			for version := range 10 {
-				w.put("hot", fmt.Sprint(round, version))
-				pass(10 * time.Millisecond)
+		for round := range 40 {
+			for version := range 40 {
+				w.put(fmt.Sprint("hot-", round), fmt.Sprint(version)) // no later round replaces a lost version
+				pass(2 * time.Millisecond)
 			}
 			w.put(fmt.Sprint("lot-", 3*round), "second") // old keys at first, and then new ones
 			pass(100 * time.Millisecond)
