@@ -20,6 +20,8 @@ type Why struct {
 	Blocked []string `json:"blocked,omitempty"`
 	// Overload says what is being done about requests that keep waiting or timing out.
 	Overload string `json:"overload,omitempty"`
+	// NotCounted names the requests that are no load, because the service's limits refuse them at any size.
+	NotCounted string `json:"notCounted,omitempty"`
 	// Learned lists what the policies remember from earlier load, and how it raises the size.
 	Learned []string `json:"learned,omitempty"`
 	// Held lists the scaling limits that keep the group from its required size.

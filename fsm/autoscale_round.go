@@ -138,6 +138,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		&e.Connected,
 		&e.Starting, &e.Shards.Keyspace, &e.Shards.Count, &e.Shards.Busiest, &e.Shards.Share, &e.ShardLimit,
 		&e.Idle, &e.DeliveryTimeouts, &e.Shards.FrozenOwners, &e.EndedPeriod.Policy, &e.EndedPeriod.Size, &e.Sticky,
+		&e.Limited,
 	}
 	if e.Rules == 0 {
 		fields = fields[:legacyFields]

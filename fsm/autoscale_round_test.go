@@ -58,6 +58,7 @@ func newestEvaluation() *fsm.Evaluation {
 	e.Starting, e.Readings[0].Newest, e.Readings[0].Others = 3, 0.5, 0.125
 	e.Shards, e.ShardLimit = fsm.RoutedShards{Keyspace: "rooms", Count: 64, Busiest: 7, Share: 0.75, FrozenOwners: 2}, fsm.LimitHotShard
 	e.Sticky, e.Idle, e.DeliveryTimeouts, e.EndedPeriod = true, 4, true, fsm.EndedPeriod{Policy: "night", Size: 5}
+	e.Limited = 58.5
 	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
 	e.Overload = fsm.Overload{
 		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,

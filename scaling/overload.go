@@ -12,9 +12,12 @@ const (
 	sampleDeliveryTimeouts = "@deliveryTimeouts"
 )
 
+// MetricLimited names the samples in which a proxy reports the requests per second that a service's limits refuse at any size.
+const MetricLimited = "@limited"
+
 // observeOverload adds what a trial is judged by, whichever metrics the policies use.
 func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
-	var completed, timedOut float64
+	var completed, timedOut, limited float64
 	for _, m := range c.samples {
 		switch {
 		case m.Instance != FromProxy:
@@ -22,6 +25,8 @@ func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 			completed += m.Value
 		case m.Metric == sampleTimedOut:
 			timedOut += m.Value
+		case m.Metric == MetricLimited:
+			limited += m.Value
 		case m.Metric == sampleDeliveryTimeouts:
 			o.DeliveryTimeouts = true
 		}
@@ -29,4 +34,7 @@ func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 
 	o.Completed, o.TimedOut = policy.Round(completed), policy.Round(timedOut)
 	o.RollingOut = s.ActiveRollout(c.group.Name) != nil
+	if s.Level() >= fsm.LevelDefaults { // earlier releases cannot unpack a round that has it
+		o.Limited = policy.Round(limited)
+	}
 }

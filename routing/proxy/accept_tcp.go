@@ -29,11 +29,11 @@ func (c *conn) passThrough() {
 		t.events.denied[deniedAddress].Add(1)
 		return
 	}
-	t.arrivals.Add(1)
-	if !c.quota.take(t, c.peer, began) {
+	if !c.quota.takeClient(t, c.peer, began) || !c.quota.takeService(t) {
 		t.events.denied[deniedConnections].Add(1)
 		return
 	}
+	t.arrivals.Add(1)
 	if !c.assign(t, c.peer).Take(tunnelCost) {
 		c.p.stats.turnedAway.Add(1)
 		return

@@ -42,6 +42,10 @@ func (t *target) deny(why denial, a problem.Response) *problem.Response {
 	t.events.denied[why].Add(1)
 	t.events.failed[a.Cause].Add(1)
 	t.stats.count(a.Status, 0)
+	if a.Status < http.StatusInternalServerError {
+		t.events.ownResponses.Add(1)
+	}
+
 	a.Page = t.spec.ErrorPage
 	return &a
 }
@@ -63,15 +67,24 @@ func (c *party) admit(pl *plan, to downstream, w *work, quota *connQuota) *probl
 		}
 	}
 
-	t.arrivals.Add(1) // what is refused from here on is demand
-	if own := t.checkRequest(req); own != nil {
-		return own
+	isExempt := c.at.kind == kindKeys // a call between keys serves a request that the limits have admitted
+	if t.stamp.maintenance != nil {
+		if isExempt || t.isWithinRates(client, now) { // a forecast needs a history without a gap
+			t.arrivals.Add(1)
+		}
+		return t.denyForMaintenance()
 	}
-	if c.at.kind != kindKeys { // a call between keys serves a request that the limits have admitted
+	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
+		return t.deny(deniedOther, problem.Response{Status: http.StatusBadRequest, Code: "invalid",
+			Message: "the path contains a . or .. segment, which could escape the service's path prefix"})
+	}
+	if !isExempt {
 		if own := t.checkLimits(quota, client, req, now); own != nil {
 			return own
 		}
 	}
+
+	t.arrivals.Add(1) // from here on, only overload refuses a request
 	if !claim.Take(requestCost(req)) {
 		return t.deny(deniedOther, overloaded())
 	}
@@ -121,31 +134,30 @@ func (c *party) gate(pl *plan, t *target, w *work) *problem.Response {
 	return nil
 }
 
-// checkRequest applies the rules that hold on every listener. It returns the refusal, or nil.
-func (t *target) checkRequest(req *http1.Request) *problem.Response {
-	if m := t.stamp.maintenance; m != nil {
-		// This response is intended, so it counts neither as a request nor as a failure: rollouts, alerts and policies read those.
-		t.events.denied[deniedMaintenance].Add(1)
-		return &problem.Response{Status: http.StatusServiceUnavailable, Code: problem.CodeMaintenance,
-			Message: "the service is down for maintenance", RetryAfter: m.RetryAfterOrDefault(), Page: cmp.Or(m.Page, t.spec.ErrorPage)}
-	}
-	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
-		return t.deny(deniedOther, problem.Response{Status: http.StatusBadRequest, Code: "invalid",
-			Message: "the path contains a . or .. segment, which could escape the service's path prefix"})
-	}
-	return nil
+// denyForMaintenance returns the response of a service in maintenance. It is intended, so it counts neither as a request nor
+// as a failure: rollouts, alerts and policies read those.
+func (t *target) denyForMaintenance() *problem.Response {
+	m := t.stamp.maintenance
+	t.events.denied[deniedMaintenance].Add(1)
+	return &problem.Response{Status: http.StatusServiceUnavailable, Code: problem.CodeMaintenance,
+		Message: "the service is down for maintenance", RetryAfter: m.RetryAfterOrDefault(), Page: cmp.Or(m.Page, t.spec.ErrorPage)}
 }
 
-// checkLimits applies the service's limits. It returns the refusal, or nil.
+// checkLimits applies the service's limits. It returns the refusal, or nil. A client's own limits come first, so that its
+// excess neither uses up the limits of all clients nor counts as load.
 func (t *target) checkLimits(quota *connQuota, client netip.Addr, req *http1.Request, now time.Duration) *problem.Response {
-	if !quota.take(t, client, now) {
-		return t.deny(deniedConnections, problem.Response{Status: http.StatusServiceUnavailable, Code: "exhausted", Cause: problem.CauseConnectionLimit,
-			Message: "the service has reached its connection limit", RetryAfter: time.Second, Close: true})
+	if !quota.takeClient(t, client, now) {
+		return t.denyConnection()
+	}
+	if wait, ok := t.takeClientRate(client, now); !ok {
+		return t.denyRate(wait)
 	}
 
-	if wait, ok := t.takeRate(client, now); !ok {
-		return t.deny(deniedRate, problem.Response{Status: http.StatusTooManyRequests, Code: "exhausted",
-			Message: "the service's rate limit is exceeded", RetryAfter: wait})
+	if !quota.takeService(t) {
+		return t.denyConnection()
+	}
+	if wait, ok := t.takeServiceRate(now); !ok {
+		return t.denyRate(wait)
 	}
 
 	if limits := &t.spec.Limits; limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
@@ -155,15 +167,47 @@ func (t *target) checkLimits(quota *connQuota, client netip.Addr, req *http1.Req
 	return nil
 }
 
-// takeRate counts a request against the service's rates, or returns how long to wait for the next. The client's own rate comes
-// first, so that its excess does not use up the rate of all clients.
-func (t *target) takeRate(client netip.Addr, now time.Duration) (wait time.Duration, ok bool) {
-	limits, ok := &t.spec.Limits, true
-	if limits.RequestsPerSecondPerClient != 0 {
-		wait, ok = t.clients.Take(client, now, limits.RequestsPerSecondPerClient)
+func (t *target) denyConnection() *problem.Response {
+	return t.deny(deniedConnections, problem.Response{Status: http.StatusServiceUnavailable, Code: "exhausted", Cause: problem.CauseConnectionLimit,
+		Message: "the service has reached its connection limit", RetryAfter: time.Second, Close: true})
+}
+
+func (t *target) denyRate(wait time.Duration) *problem.Response {
+	return t.deny(deniedRate, problem.Response{Status: http.StatusTooManyRequests, Code: "exhausted",
+		Message: "the service's rate limit is exceeded", RetryAfter: wait})
+}
+
+// isWithinRates counts a request against its client's rate, and then against the service's. It reports whether both allow it.
+func (t *target) isWithinRates(client netip.Addr, now time.Duration) bool {
+	_, ok := t.takeClientRate(client, now)
+	if ok {
+		_, ok = t.takeServiceRate(now)
 	}
-	if ok && limits.RequestsPerSecond != 0 {
-		wait, ok = t.rate.Take(now, limits.RequestsPerSecond)
+	return ok
+}
+
+// takeClientRate counts a request against its client's rate, or counts it as limited and returns how long to wait for the next.
+func (t *target) takeClientRate(client netip.Addr, now time.Duration) (wait time.Duration, ok bool) {
+	limit := t.spec.Limits.RequestsPerSecondPerClient
+	if limit == 0 {
+		return 0, true
+	}
+
+	if wait, ok = t.clients.Take(client, now, limit); !ok {
+		t.limited.Add(1)
+	}
+	return wait, ok
+}
+
+// takeServiceRate is [target.takeClientRate] for the rate of all clients, which does not rise with the group's size either.
+func (t *target) takeServiceRate(now time.Duration) (wait time.Duration, ok bool) {
+	limit := t.spec.Limits.RequestsPerSecond
+	if limit == 0 {
+		return 0, true
+	}
+
+	if wait, ok = t.rate.Take(now, limit); !ok {
+		t.limited.Add(1)
 	}
 	return wait, ok
 }
@@ -171,30 +215,43 @@ func (t *target) takeRate(client netip.Addr, now time.Duration) (wait time.Durat
 // connQuota is the service whose connection limits a client's connection counts towards. A
 // stream of HTTP/2 counts as a connection for as long as its request takes.
 type connQuota struct {
-	of     *service   // whose limits
-	client netip.Addr // and those of this client there, if it is valid
+	of        *service   // whose limits
+	client    netip.Addr // and those of this client there, if it is valid
+	isCounted bool       // in of.conns
 }
 
-// take makes the connection count towards a service and a client, in the place of those before. It
-// reports whether the service's limits allow that.
-func (q *connQuota) take(t *target, client netip.Addr, now time.Duration) bool {
-	limits := &t.spec.Limits
+// takeClient makes the connection count towards a client of a service, in the place of those before. It reports whether the
+// client's limit allows that, and counts a refusal as limited.
+func (q *connQuota) takeClient(t *target, client netip.Addr, now time.Duration) bool {
 	if q.of != t.service {
 		q.give()
-		if n := t.conns.Add(1); limits.MaxConnections > 0 && n > int64(limits.MaxConnections) {
-			t.conns.Add(-1)
-			return false
-		}
 		q.of = t.service
 	}
 
-	if limits.MaxConnectionsPerClient > 0 && q.client != client {
+	if limit := t.spec.Limits.MaxConnectionsPerClient; limit > 0 && q.client != client {
 		q.giveClient()
-		if !t.clients.Open(client, now, limits.MaxConnectionsPerClient) {
+		if !t.clients.Open(client, now, limit) {
 			q.give()
+			t.limited.Add(1)
 			return false
 		}
 		q.client = client
+	}
+	return true
+}
+
+// takeService makes the connection count towards the service, after [connQuota.takeClient]. It reports whether the service's
+// limit allows that. A refusal counts as an arrival, because slow instances fill that limit.
+func (q *connQuota) takeService(t *target) bool {
+	if q.isCounted {
+		return true
+	}
+
+	q.isCounted = true
+	if n, limit := t.conns.Add(1), t.spec.Limits.MaxConnections; limit > 0 && n > int64(limit) {
+		q.give()
+		t.arrivals.Add(1)
+		return false
 	}
 	return true
 }
@@ -209,9 +266,9 @@ func (q *connQuota) giveClient() {
 
 // give stops counting the connection.
 func (q *connQuota) give() {
-	if q.of != nil {
-		q.giveClient()
+	q.giveClient()
+	if q.isCounted {
 		q.of.conns.Add(-1)
-		q.of = nil
 	}
+	*q = connQuota{}
 }

@@ -253,6 +253,9 @@ func (p *Proxy) Arrivals(group string) uint64 {
 	return p.plans.targets()[group].arrivals.Total()
 }
 
+// LimitedTotal is how many requests to a service have counted as limited.
+func (p *Proxy) LimitedTotal(group string) uint64 { return p.plans.targets()[group].limited.Total() }
+
 // ArrivalRate is the rate after so many arrivals in each second, with a mark every other one.
 func ArrivalRate(window time.Duration, counts ...uint64) float64 {
 	var a measure.Arrivals

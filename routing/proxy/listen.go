@@ -259,12 +259,12 @@ func (l *keyListener) take(f durablekeys.Frame) durablekeys.Reason {
 	if t == nil || t.stamp.maintenance != nil {
 		return durablekeys.Restricted
 	}
-	t.arrivals.Add(1)
-	if _, ok := t.takeRate(x.client, x.now()); !ok {
+	if !t.isWithinRates(x.client, x.now()) {
 		t.events.denied[deniedRate].Add(1)
 		return durablekeys.RateLimited
 	}
 
+	t.arrivals.Add(1)
 	t.stats.inflight.Add(1)
 	defer t.stats.inflight.Add(-1)
 	switch err := l.listener.Take(x.p.life, f, l.socket); {

@@ -280,6 +280,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	if svc == nil {
 		svc = &service{group: g.Name}
 		svc.arrivals.Mark(p.clock.Now())
+		svc.limited.Mark(p.clock.Now())
 		p.services[g.Name] = svc
 	}
 	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load(), comparison: s.Comparison(g.Name), followed: p.followed}

@@ -17,8 +17,9 @@ import (
 // service is the part of a service's state that survives a new plan.
 type service struct {
 	group       string
-	arrivals    measure.Arrivals
-	outcomes    []outcomeMark // oldest first; [Proxy.sampling] guards them
+	arrivals    measure.Arrivals // the load: requests that are admitted, or refused for overload
+	limited     measure.Arrivals // requests that a limit refuses at any size of the group
+	outcomes    []outcomeMark    // oldest first; [Proxy.sampling] guards them
 	stats       counters
 	events      eventCounters
 	budget      retry.Budget
@@ -68,6 +69,7 @@ type eventCounters struct {
 	badCookies     atomic.Uint64
 	shardRefusals  atomic.Uint64
 	assetsFound    atomic.Uint64 // on another version
+	ownResponses   atomic.Uint64 // refusals and redirects with a status below 500
 	denied         [numDenials]atomic.Uint64
 	failed         [problem.NumCauses]atomic.Uint64 // see failuresByCause
 }

@@ -23,6 +23,18 @@ func (p *Proxy) Demand(window time.Duration, visit func(group string, arriving, 
 	return true
 }
 
+// Limited calls visit for each service with the requests a second, over about a window, that a rate limit or a client's
+// connection limit has refused. [Proxy.Demand] leaves them out, because more instances would admit none of them.
+func (p *Proxy) Limited(window time.Duration, visit func(group string, perSecond float64)) {
+	p.sampling.Lock()
+	defer p.sampling.Unlock()
+
+	now := p.clock.Now()
+	for _, t := range p.plans.targets() {
+		visit(t.group, t.limited.Rate(now, window))
+	}
+}
+
 // pending counts the requests that each instance has not begun to answer. So it leaves
 // out tunnels and streamed answers.
 func (p *Proxy) pending() map[*instance]int {

@@ -216,6 +216,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 	earlier := p.predecessors().Instances
 	for _, t := range pl.targets {
 		t.arrivals.Mark(now)
+		t.limited.Mark(now)
 		t.markOutcomes(now)
 		share := t.waitingShare()
 		for _, u := range t.all {

@@ -142,6 +142,11 @@ func (s *Sampler) Since(since time.Time) []scaling.MetricSample {
 	s.cfg.Proxy.Streams(func(group string, open int) { add(group, scaling.MetricStreams, float64(open)) })
 	if s.cfg.Proxy.Demand(s.cfg.Interval, visit) {
 		add("", "", 0)
+		s.cfg.Proxy.Limited(s.cfg.Interval, func(group string, perSecond float64) {
+			if perSecond > 0 {
+				add(group, scaling.MetricLimited, perSecond)
+			}
+		})
 		s.cfg.Proxy.Outcomes(s.cfg.Interval, func(group string, completed, timedOut float64) {
 			if completed > 0 {
 				add(group, "proxy.completed", completed)

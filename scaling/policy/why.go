@@ -24,6 +24,10 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 		why.Policies = append(why.Policies, d.statusOf(p, now))
 	}
 	why.Learned, why.Overload = d.learned(), d.overloadText()
+	if isCurrent := len(b.Policies) > 0 && now.Sub(e.At) <= maxAge; isCurrent && e.Limited > 0 {
+		why.NotCounted = "the service's limits refuse " + amount("requests", rounded(e.Limited)) + ", and more instances would not raise them"
+	}
+
 	if b.Suspension("", now) != nil {
 		d.At = now
 		why.Held = []string{d.suspensionText("")}

@@ -82,6 +82,9 @@ func showWhy(out *output.Printer, w io.Writer, why *fsm.Why, hint string) error 
 	for _, p := range why.Policies {
 		line("  "+p.Policy, p.Reason)
 	}
+	if why.NotCounted != "" {
+		line("  not counted", why.NotCounted)
+	}
 	for _, text := range why.Learned {
 		line("  learned", text)
 	}

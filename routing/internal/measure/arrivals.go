@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Arrivals counts the requests and TCP connections that come for a service, whatever becomes of them.
+// Arrivals counts requests and TCP connections as they come for a service, and computes their rates.
 type Arrivals struct {
 	count atomic.Uint64
 	// marks are earlier counts, oldest first; never empty. The caller serializes all methods but Add and Total.
