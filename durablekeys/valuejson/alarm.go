@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
 // TimeLayout has the milliseconds of cluster time, so that a program that sends an alarm back does not move it.
@@ -34,28 +35,22 @@ func ParseAlarm(value []byte) (*durablekeys.AlarmChange, error) {
 	return &durablekeys.AlarmChange{Delay: time.Duration(max(seconds, 0) * float64(time.Second))}, nil
 }
 
-// timeLayouts are RFC 3339, and what strftime's %z, PostgreSQL and Java make of it. Each also accepts fractions of seconds.
-var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00"}
-
 // zeroTime begins what Go and .NET write for a time that was never set.
 const zeroTime = "0001-01-01T00:00:00"
 
 // parseAlarmTime returns nil for the zero time: a program that has read no alarm into a struct sends that back.
 func parseAlarmTime(value []byte) (*durablekeys.AlarmChange, error) {
-	text := strings.Replace(Unquote(value), " ", "T", 1)
-	if strings.HasPrefix(text, zeroTime) {
+	text := Unquote(value)
+	if strings.HasPrefix(strings.Replace(text, " ", "T", 1), zeroTime) {
 		return nil, nil
 	}
 
-	for _, layout := range timeLayouts {
-		at, err := time.Parse(layout, text)
-		switch {
-		case err != nil:
-		case at.IsZero(): // in another zone
-			return nil, nil
-		default:
-			return &durablekeys.AlarmChange{At: at}, nil
-		}
+	at, isTime := units.ParseTime(text)
+	switch {
+	case !isTime:
+		return nil, invalid("the alarm %.64s is not a time with a zone", value).WithHint(alarmHint)
+	case at.IsZero(): // in another zone
+		return nil, nil
 	}
-	return nil, invalid("the alarm %.64s is not a time with a zone", value).WithHint(alarmHint)
+	return &durablekeys.AlarmChange{At: at}, nil
 }

@@ -132,7 +132,10 @@ func ParseTime(now time.Time, flag, text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
+	if t, isTime := units.ParseTime(text); isTime {
+		return t, nil
+	}
+	for _, layout := range []string{time.DateTime, time.DateOnly} {
 		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
 			return t, nil
 		}

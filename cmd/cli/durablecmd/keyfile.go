@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/valuejson"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/units"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -150,7 +152,7 @@ func (f *keyFile) parse(line []byte) (*durablekeys.Whole, error) {
 	return w, nil
 }
 
-// fieldsOf is stricter than encoding/json, which ignores unknown fields and lets the last of two win.
+// fieldsOf returns the fields of a line that are not null. It is stricter than encoding/json, which ignores unknown fields and lets the last of two win.
 func fieldsOf(line []byte) (map[string][]byte, error) {
 	if line[0] != '{' {
 		return nil, fmt.Errorf("the line is not a JSON object; %s", lineExample)
@@ -170,6 +172,8 @@ func fieldsOf(line []byte) (map[string][]byte, error) {
 		}
 		fields[name] = value
 	}
+
+	maps.DeleteFunc(fields, func(_ string, value []byte) bool { return valuejson.IsNull(value) })
 	return fields, nil
 }
 
@@ -212,8 +216,9 @@ func keyOf(fields map[string][]byte) (key string, err error) {
 	return key, durablekeys.CheckKey(key)
 }
 
+// valuesOf returns the values that are not null, sorted by name.
 func valuesOf(object []byte) (values []durablekeys.Value, err error) {
-	if object == nil || valuejson.IsNull(object) || valuejson.IsEmptyArray(object) {
+	if object == nil || valuejson.IsEmptyArray(object) {
 		return nil, nil
 	}
 	if object[0] != '{' {
@@ -221,22 +226,35 @@ func valuesOf(object []byte) (values []durablekeys.Value, err error) {
 	}
 
 	for name, value := range valuejson.Members(object) {
-		v := durablekeys.Value{Name: valuejson.Unquote(name), JSON: value}
 		if durablekeys.HasUnpairedSurrogate(name) {
 			return nil, fmt.Errorf("the name %.64s is not valid Unicode", name)
 		}
+		values = append(values, durablekeys.Value{Name: valuejson.Unquote(name), JSON: value})
+	}
+	if err := valuejson.SortValues(values); err != nil { // which also refuses a null beside a value of its name
+		return nil, err
+	}
+
+	values = slices.DeleteFunc(values, func(v durablekeys.Value) bool { return valuejson.IsNull(v.JSON) })
+	for _, v := range values {
 		if err := entries.CheckValue(v); err != nil {
 			return nil, err
 		}
-		values = append(values, v)
 	}
-	return values, cmp.Or(entries.CheckSize(len(values), sizeOf(values)), valuejson.SortValues(values))
+	return values, entries.CheckSize(len(values), sizeOf(values))
 }
 
 func alarmOf(value []byte) (at time.Time, err error) {
-	value = bytes.Replace(value, []byte(" "), []byte("T"), 1) // as SQL writes times
-	if len(value) > 0 && json.Unmarshal(value, &at) != nil {
-		return at, errors.New(`the alarm must be a time in RFC 3339, with its zone, such as "2030-01-31T12:00:00Z"`)
+	if value == nil {
+		return at, nil
+	}
+
+	isTime := false
+	if value[0] == '"' { // a file has no time from which a delay could count
+		at, isTime = units.ParseTime(valuejson.Unquote(value))
+	}
+	if !isTime {
+		return at, errors.New(`the alarm must be a time with its zone, such as "2030-01-31T12:00:00Z"`)
 	}
 	if time.Until(at) > durablekeys.MaxDelay {
 		return at, errors.New("the alarm must be within ten years")

@@ -31,14 +31,18 @@ func TestSpellingsOfAKeyFile(t *testing.T) {
 	}
 
 	for name, text := range map[string]string{
-		"no last line end":     anna,
-		"from Windows":         "\ufeff" + anna + "\r\n\r\n",
-		"from PowerShell":      utf16,
-		"a time from SQL":      strings.Replace(anna, "T12:00:00Z", " 12:00:00+00:00", 1),
-		"an export":            durablecmd.BeginMark + anna + "\n" + fmt.Sprintf(durablecmd.EndMark, 1),
-		"after an empty one":   durablecmd.BeginMark + fmt.Sprintf(durablecmd.EndMark, 0) + durablecmd.BeginMark + anna + "\n" + `{ "keys": 1, "export": "end" }`,
-		"another order":        ` { "alarm" : "2030-01-31T13:00:00+01:00", "values" : { "b" : "é", "\u0061" : [1] }, "key" : "\u0061nna" }`,
-		"a key in base64 form": strings.Replace(anna, `"key":"anna"`, `"keyBase64":"YW5uYQ=="`, 1),
+		"no last line end":        anna,
+		"from Windows":            "\ufeff" + anna + "\r\n\r\n",
+		"from PowerShell":         utf16,
+		"a time from SQL":         strings.Replace(anna, "T12:00:00Z", " 12:00:00+00:00", 1),
+		"an offset from strftime": strings.Replace(anna, "12:00:00Z", "13:00:00+0100", 1),
+		"an offset from .NET":     strings.Replace(anna, "12:00:00Z", `13:00:00\u002B01:00`, 1),
+		"a null value":            strings.Replace(anna, `"b":`, `"coupon":null,"b":`, 1),
+		"a null field":            strings.Replace(anna, `"key":`, `"keyBase64":null,"key":`, 1),
+		"an export":               durablecmd.BeginMark + anna + "\n" + fmt.Sprintf(durablecmd.EndMark, 1),
+		"after an empty one":      durablecmd.BeginMark + fmt.Sprintf(durablecmd.EndMark, 0) + durablecmd.BeginMark + anna + "\n" + `{ "keys": 1, "export": "end" }`,
+		"another order":           ` { "alarm" : "2030-01-31T13:00:00+01:00", "values" : { "b" : "é", "\u0061" : [1] }, "key" : "\u0061nna" }`,
+		"a key in base64 form":    strings.Replace(anna, `"key":"anna"`, `"keyBase64":"YW5uYQ=="`, 1),
 	} {
 		keys, err := readKeys(text)
 		if err != nil || len(keys) != 1 {
@@ -78,7 +82,10 @@ func TestMistakesInAKeyFile(t *testing.T) {
 		`{"key":"","values":{"a":1}}`:                     "0 bytes",
 		`{"key":"a","values":{}}`:                         "neither values nor an alarm",
 		`{"key":"a","values":[1]}`:                        "must be an object",
-		`{"key":"a","values":{"a":null}}`:                 "other than null",
+		`{"key":"a","values":{"a":null}}`:                 "neither values nor an alarm",
+		`{"key":"a","values":null,"alarm":null}`:          "neither values nor an alarm",
+		`{"key":"a","values":{"a":1,"a":null}}`:           `"a" twice`,
+		`{"key":"a","alarm":null,"alarm":null}`:           `"alarm" twice`,
 		`{"key":"a","values":{"a":1,"\u0061":2}}`:         `"a" twice`,
 		`{"key":"a","values":{"":1}}`:                     "0 bytes",
 		`{"key":"a","values":{"\ud83d":1}}`:               "not valid Unicode",

@@ -74,7 +74,7 @@ func durableImport(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nA line has a key with all its values, and may have an alarm:\n\n" +
 		`  {"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}` +
-		"\n\nA key that is not text is in keyBase64. An alarm in the past is delivered at once. No key may be in two lines."
+		"\n\nA key that is not text is in keyBase64. A field or a value that is null is left out. An alarm in the past is delivered at once. No key may be in two lines."
 	cmd.Flags().StringVarP(&path, "file", "f", "-", "file to import, or - for standard input")
 	cmd.Flags().BoolVar(&t.overwrites, "overwrite", false, "replace keys that exist; by default they are skipped, so an import is safe to repeat")
 	cmd.Flags().BoolVar(&t.isDryRun, "dry-run", false, "change nothing, and show the differences")

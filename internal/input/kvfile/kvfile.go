@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/units"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -132,29 +133,15 @@ func (r *Reader) entry(o *object) (Entry, error) {
 	}
 
 	e := Entry{Key: string(key), Value: value, Line: r.scanner.start}
-	if o.has[fieldExpiresAt] {
+	if o.has[fieldExpiresAt] && !o.hasNullExpiry {
 		var isTime bool
-		if e.ExpiresAt, isTime = parseExpiry(o.text[fieldExpiresAt]); !isTime {
+		if e.ExpiresAt, isTime = units.ParseTime(o.text[fieldExpiresAt]); !isTime {
 			return Entry{}, fail(`"expiresAt" is not a time with a zone`, timeRemedy)
 		}
 	}
 
 	r.keys++
 	return e, nil
-}
-
-// expiryLayouts are RFC 3339, and its forms with the offsets of strftime (+0100) and of PostgreSQL (+01).
-var expiryLayouts = []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
-
-// parseExpiry reads a time with a zone.
-func parseExpiry(text string) (_ time.Time, ok bool) {
-	text = strings.Replace(text, " ", "T", 1) // Python and SQL write a space
-	for _, layout := range expiryLayouts {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
 }
 
 // either returns the bytes that an object gives as text in one field, or as base64 in another.
@@ -195,8 +182,9 @@ const example = `write one object per line, such as {"key":"a","value":"text"}`
 
 // object is the fields of one JSON object.
 type object struct {
-	has  [fieldCount]bool
-	text [fieldCount]string
+	hasNullExpiry bool // the key does not expire
+	has           [fieldCount]bool
+	text          [fieldCount]string
 }
 
 // fieldOf ignores case, as releases did. It returns -1 for an unknown name.

@@ -85,6 +85,8 @@ func (s *scanner) field(o *object, name string) error {
 	o.text[field] = value.String()
 
 	switch kind := value.Kind(); {
+	case kind == 'n' && field == fieldExpiresAt:
+		o.hasNullExpiry = true
 	case kind == 'n':
 		return s.fail(fmt.Sprintf("%q is null", name), `write "" for an empty value, and leave out other fields that have none`)
 	case field >= fieldRevision:

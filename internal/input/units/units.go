@@ -1,4 +1,4 @@
-// Package units reads durations, sizes, CPU cores, percentages and switches as people write
+// Package units reads times, durations, sizes, CPU cores, percentages and switches as people write
 // them in files, flags and environment variables. Callers convert them before they send or
 // store them, so the API and the stored formats know none of these forms.
 package units
