@@ -13,8 +13,10 @@ IDLE_SECONDS = float(environ.get("IDLE_SECONDS", 24 * 60 * 60))
 
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
     cart = turn["values"].get("cart")
-    if turn["kind"] == "message":
+    if turn.get("from") == turn["key"] and isinstance(turn["body"], str):  # its own timer
         return expire(turn, cart)
+    if turn["kind"] != "request":  # an unknown message waits for a version that knows it
+        return {"status": 400}
     if turn["method"] == "GET":
         return {"body": cart} if cart else {"status": 404}
     if turn.get("operator"):  # no client can cause this

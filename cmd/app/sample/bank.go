@@ -34,6 +34,8 @@ type account struct {
 type order struct {
 	To     string `json:"to"`
 	Amount int64  `json:"amount"`
+	// Type is absent from a payment's message. Later releases can set it in messages of other kinds.
+	Type string `json:"type,omitempty"`
 }
 
 // statement is the response to a client of the bank.
@@ -55,15 +57,17 @@ func (a *app) bank(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(a.handleTurn(t))
 }
 
-// handleTurn credits a message, responds to a GET with the balance, and debits a POST.
+// handleTurn credits a payment's message, responds to a GET with the balance, and debits a POST.
 func (a *app) handleTurn(t turn) reply {
 	var o order
 	isValid := json.Unmarshal(t.Body, &o) == nil && o.To != "" && o.Amount > 0
 	balance := t.Values.Balance
 
 	switch {
-	case t.Kind == "message":
+	case t.Kind == "message" && isValid && o.Type == "":
 		return reply{Values: &account{balance + o.Amount}}
+	case t.Kind != "request": // an unknown message waits for a version that knows it
+		return reply{Status: http.StatusBadRequest}
 	case t.Method != http.MethodPost:
 		return reply{Body: statement{t.Values, a.who.Instance, a.who.Node}}
 	case !isValid || o.Amount > balance:
@@ -71,5 +75,5 @@ func (a *app) handleTurn(t turn) reply {
 	}
 
 	debited := account{balance - o.Amount}
-	return reply{Values: &debited, Send: []message{{o.To, o}}, Body: statement{debited, a.who.Instance, a.who.Node}}
+	return reply{Values: &debited, Send: []message{{o.To, order{To: o.To, Amount: o.Amount}}}, Body: statement{debited, a.who.Instance, a.who.Node}}
 }

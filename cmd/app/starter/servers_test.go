@@ -58,11 +58,23 @@ func TestProgramsWithTurns(t *testing.T) {
 			url := start(t, program, "127.0.0.1")
 			t.Run("responds to no GET but its health check", func(t *testing.T) { respondsOnlyToItsCheck(t, url) })
 			t.Run("sends a length", func(t *testing.T) { sendsALength(t, url) })
+			t.Run("refuses an unknown message", func(t *testing.T) { refusesUnknownMessages(t, url) })
 			t.Run("accepts half an emoji", func(t *testing.T) { acceptsHalfAnEmoji(t, url) })
 			t.Run("responds to a number of 5000 digits", func(t *testing.T) { postTurn(t, url, `"tea"`, strings.Repeat("9", 5000)) })
 			if name != "bank in Go" { // which has only integers
-				t.Run("refuses to store infinity", func(t *testing.T) { failsTheTurn(t, url, "1e999") })
+				t.Run("refuses to store infinity", func(t *testing.T) { refusesInfinity(t, url) })
 			}
+		})
+	}
+}
+
+func TestTheCheckoutRefusesUnknownMessages(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for path, tool := range map[string]string{
+		"python/checkout.py": "python3", "python/billing.py": "python3", "node/checkout.mjs": "node", "node/billing.mjs": "node",
+	} {
+		t.Run(path, func(t *testing.T) {
+			refusesUnknownMessages(t, start(t, example("checkout/"+path, tool)(t), "127.0.0.1"))
 		})
 	}
 }
@@ -151,6 +163,27 @@ func acceptsHalfAnEmoji(t *testing.T, url string) {
 	}
 }
 
+func refusesUnknownMessages(t *testing.T, url string) {
+	const turn = `{"kind": "message", "key": "anna", "id": "1", "method": "", "from": "ben", "fromGroup": "checkout", "values": {}, "body": %s}`
+	for _, body := range []string{`{"type": "receipt", "to": "anna", "amount": 5, "total": 5, "name": "tea"}`, `"hello"`, `[1]`, `null`} {
+		_, text := send(t, http.MethodPost, url, fmt.Sprintf(turn, body))
+
+		var reply map[string]any
+		err := json.Unmarshal([]byte(text), &reply)
+		if err != nil || reply["status"] != 400.0 || reply["values"] != nil {
+			t.Errorf("the message %s gets the reply %s", body, text)
+		}
+	}
+}
+
+func refusesInfinity(t *testing.T, url string) {
+	const turn = `{"kind": "request", "key": "anna", "id": "1", "method": "POST", "values": {"items": [1e999], "balance": 1e999},
+		"body": {"name": "tea", "to": "ben", "amount": 5, "extra": 1e999}}`
+	if resp, reply := send(t, http.MethodPost, url, turn); resp.StatusCode != http.StatusInternalServerError {
+		t.Errorf("got %s: %s", resp.Status, reply)
+	}
+}
+
 func failsTheTurn(t *testing.T, url, extra string) {
 	t.Helper()
 	if resp, reply := postTurn(t, url, `"tea"`, extra); resp.StatusCode != http.StatusInternalServerError {
@@ -158,7 +191,7 @@ func failsTheTurn(t *testing.T, url, extra string) {
 	}
 }
 
-// postTurn posts a turn that is both an item and a payment. The reply of each program has the name. That of a program
+// postTurn posts a turn that is both an item and a payment. The reply of each program has the name. That of a cart
 // without types also has extra, which is any JSON.
 func postTurn(t *testing.T, url, name, extra string) (*http.Response, string) {
 	t.Helper()

@@ -11,15 +11,18 @@ from django.views.decorators.http import require_POST
 
 
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
-    balance, order = turn["values"].get("balance", 100), turn["body"] or {}
-    if turn["kind"] == "message":  # from another account; no client can send one
+    balance = turn["values"].get("balance", 100)
+    order = turn["body"] if isinstance(turn["body"], dict) else {}
+    if turn["kind"] == "message" and order.get("type") == "credit":  # no client can send one
         return {"values": {"balance": balance + order["amount"]}}
+    if turn["kind"] != "request":  # an unknown message waits for a version that knows it
+        return {"status": 400}
     if turn["method"] != "POST":
         return {"body": {"balance": balance}}
     if type(order.get("amount")) is not int or not 0 < order["amount"] <= balance:
         return {"status": 409, "body": "cannot pay that"}
     return {"values": {"balance": balance - order["amount"]},
-            "send": [{"to": order.get("to"), "body": order}]}
+            "send": [{"to": order.get("to"), "body": {"type": "credit", "amount": order["amount"]}}]}
 
 
 def turns(request: HttpRequest) -> HttpResponse:

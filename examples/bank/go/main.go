@@ -27,7 +27,7 @@ type reply struct {
 
 type message struct {
 	To    string  `json:"to"`
-	Body  order   `json:"body"`
+	Body  notice  `json:"body"`
 	Delay float64 `json:"delay"`
 }
 
@@ -40,20 +40,37 @@ type order struct {
 	Amount int    `json:"amount"`
 }
 
+// notice is the body of a message.
+type notice struct {
+	Type   string `json:"type"`
+	Amount int    `json:"amount"`
+}
+
 func handle(t turn) reply {
+	if t.Kind != "request" {
+		return receive(t)
+	}
+
 	var o order
 	err := json.Unmarshal(t.Body, &o)
 
 	switch balance := t.Values.Balance; {
-	case t.Kind == "message": // from another account; no client can send one
-		return reply{Values: &account{balance + o.Amount}}
 	case t.Method != http.MethodPost:
 		return reply{Body: t.Values}
 	case err != nil || o.Amount <= 0 || o.Amount > balance:
 		return reply{Status: http.StatusConflict, Body: "cannot pay that"}
 	default:
-		return reply{Values: &account{balance - o.Amount}, Send: []message{{To: o.To, Body: o}}}
+		return reply{Values: &account{balance - o.Amount}, Send: []message{{To: o.To, Body: notice{"credit", o.Amount}}}}
 	}
+}
+
+// receive handles a message from another account. No client can send one.
+func receive(t turn) reply {
+	var n notice
+	if t.Kind != "message" || json.Unmarshal(t.Body, &n) != nil || n.Type != "credit" {
+		return reply{Status: http.StatusBadRequest} // an unknown message waits for a version that knows it
+	}
+	return reply{Values: &account{t.Values.Balance + n.Amount}}
 }
 
 func serveTurn(w http.ResponseWriter, r *http.Request) {

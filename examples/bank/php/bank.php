@@ -7,8 +7,11 @@ function handle(array $turn): array
     $order = $turn['body'];
     $amount = $order['amount'] ?? null;
 
-    if ($turn['kind'] === 'message') { // from another account; no client can send one
+    if ($turn['kind'] === 'message' && ($order['type'] ?? null) === 'credit') { // no client can send one
         return ['values' => ['balance' => $balance + $amount]];
+    }
+    if ($turn['kind'] !== 'request') { // an unknown message waits for a version that knows it
+        return ['status' => 400];
     }
     if ($turn['method'] !== 'POST') {
         return ['body' => ['balance' => $balance]];
@@ -18,7 +21,7 @@ function handle(array $turn): array
     }
     return [
         'values' => ['balance' => $balance - $amount],
-        'send' => [['to' => $order['to'] ?? null, 'body' => $order]],
+        'send' => [['to' => $order['to'] ?? null, 'body' => ['type' => 'credit', 'amount' => $amount]]],
     ];
 }
 

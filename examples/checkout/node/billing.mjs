@@ -3,9 +3,12 @@
 import { serve } from './turns.mjs'
 
 /** @param {any} turn */
-function handle({ from, fromGroup, body, values: { count = 0, total = 0 } }) {
-  if (fromGroup !== 'checkout') { // clients can only read
+function handle({ kind, from, fromGroup, body, values: { count = 0, total = 0 } }) {
+  if (kind === 'request') { // clients can only read
     return { body: { invoices: count, total } }
+  }
+  if (fromGroup !== 'checkout' || body?.type !== 'invoice') {
+    return { status: 400 } // an unknown message waits for a version that knows it
   }
 
   const name = `invoices/${String(count + 1).padStart(8, '0')}`

@@ -13,11 +13,15 @@ async function handle({ kind, key, id, method, body: order, values, result }) {
   }
   if (kind === 'result') { // exactly one for each task, with the task's body
     const state = result ?? 'uncertain' // a failed task may have charged
+    const invoice = { group: 'billing', to: order.customer, body: { type: 'invoice', total: order.total } }
     return {
       values: { state, client: null },
-      send: state === 'paid' ? [{ group: 'billing', to: order.customer, body: order }] : [],
+      send: state === 'paid' ? [invoice] : [],
       respond: [{ to: values.client, body: state }],
     }
+  }
+  if (kind !== 'request') { // an unknown message waits for a version that knows it
+    return { status: 400 }
   }
   if (method !== 'POST' || values.state) { // an order is charged once
     return { body: values.state }

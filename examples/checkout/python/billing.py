@@ -7,8 +7,12 @@ import turns
 
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
     count, total = turn["values"].get("count", 0), turn["values"].get("total", 0)
-    if turn.get("fromGroup") != "checkout":  # clients can only read
+    if turn["kind"] == "request":  # clients can only read
         return {"body": {"invoices": count, "total": total}}
+
+    is_invoice = isinstance(turn["body"], dict) and turn["body"].get("type") == "invoice"
+    if turn.get("fromGroup") != "checkout" or not is_invoice:
+        return {"status": 400}  # an unknown message waits for a version that knows it
 
     invoice = {"order": turn["from"], "total": turn["body"]["total"]}
     return {"values": {"count": count + 1, "total": total + invoice["total"],

@@ -18,10 +18,13 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
         return {"result": charge(turn["key"], order["total"], idempotency_key=turn["id"])}
     if kind == "result":  # exactly one for each task, with the task's body
         state = turn["result"] or "uncertain"  # a failed task may have charged
-        invoice = {"group": "billing", "to": order["customer"], "body": order}
+        invoice = {"group": "billing", "to": order["customer"],
+                   "body": {"type": "invoice", "total": order["total"]}}
         return {"values": {"state": state, "client": None},
                 "send": [invoice] if state == "paid" else [],
                 "respond": [{"to": turn["values"]["client"], "body": state}]}
+    if kind != "request":  # an unknown message waits for a version that knows it
+        return {"status": 400}
     if turn["method"] != "POST" or turn["values"]:  # an order is charged once
         return {"body": turn["values"].get("state")}
     if not is_valid(order):

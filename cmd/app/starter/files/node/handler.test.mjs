@@ -24,3 +24,7 @@ test('the alarm empties the cart', () => {
   const reply = handle({ ...turn, kind: 'alarm', values: { items: ['tea'] } })
   assert.deepEqual(reply.values, { items: null })
 })
+
+test('an unknown message is refused', () => {
+  assert.deepEqual(handle({ ...turn, kind: 'message' }), { status: 400 })
+})

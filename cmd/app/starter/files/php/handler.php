@@ -14,6 +14,11 @@ function handle(array $turn): array
     if ($turn['kind'] === 'alarm') { // nothing was added for a day
         return ['values' => ['items' => null]];
     }
+    // Refuse an unknown message, so that it waits for a version that knows it.
+    // It holds up later messages between the same two keys.
+    if ($turn['kind'] !== 'request') {
+        return ['status' => 400];
+    }
     if ($turn['method'] !== 'POST') {
         return ['body' => ['items' => $items]];
     }

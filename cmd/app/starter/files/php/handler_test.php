@@ -31,4 +31,6 @@ check('an item needs a name', $reply['status'], 400);
 $reply = handle(turn(['kind' => 'alarm', 'values' => ['items' => ['tea']]]));
 check('the alarm empties the cart', $reply['values'], ['items' => null]);
 
+check('an unknown message is refused', handle(turn(['kind' => 'message'])), ['status' => 400]);
+
 require __DIR__ . '/saved_turns_test.php';

@@ -25,3 +25,6 @@ class CartTest(unittest.TestCase):
     def test_the_alarm_empties_the_cart(self) -> None:
         reply = handle(turn(kind="alarm", values={"items": ["tea"]}))
         self.assertEqual(reply["values"], {"items": None})
+
+    def test_an_unknown_message_is_refused(self) -> None:
+        self.assertEqual(handle(turn(kind="message")), {"status": 400})

@@ -31,5 +31,10 @@ export function handle({ kind, query, text, listener, attachment, values: { post
     delete present[listener]
     return { values: { present: Object.keys(present).length ? present : null }, publish: [{ body: { present: { [listener]: null } } }] }
   }
+  // Refuse an unknown message, so that it waits for a version that knows it.
+  // It holds up later messages between the same two keys.
+  if (kind !== 'request') {
+    return { status: 400 }
+  }
   return { headers: { 'Content-Type': 'text/html; charset=utf-8' }, text: PAGE }
 }

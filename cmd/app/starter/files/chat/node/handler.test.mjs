@@ -22,3 +22,7 @@ test('a closed listener is not present', () => {
   const reply = handle({ ...turn, kind: 'close', values: { present: { '1a': 'anna', '2b': 'ben' } } })
   assert.deepEqual(reply.values, { present: { '2b': 'ben' } })
 })
+
+test('an unknown message is refused', () => {
+  assert.deepEqual(handle({ ...turn, kind: 'message' }), { status: 400 })
+})

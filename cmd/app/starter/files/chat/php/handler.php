@@ -22,6 +22,11 @@ function handle(array $turn): array
             unset($present[$turn['listener']]);
             return ['values' => ['present' => $present ?: null], 'publish' => [['body' => ['present' => [$turn['listener'] => null]]]]];
     }
+    // Refuse an unknown message, so that it waits for a version that knows it.
+    // It holds up later messages between the same two keys.
+    if ($turn['kind'] !== 'request') {
+        return ['status' => 400];
+    }
     return ['headers' => ['Content-Type' => 'text/html; charset=utf-8'], 'text' => file_get_contents(__DIR__ . '/page.html')];
 }
 

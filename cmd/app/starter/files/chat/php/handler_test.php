@@ -31,4 +31,6 @@ check('a post is published', $reply['publish'], [['body' => $reply['values']]]);
 $reply = handle(turn('close', ['values' => ['present' => ['1a' => 'anna', '2b' => 'ben']]]));
 check('a closed listener is not present', $reply['values'], ['present' => ['2b' => 'ben']]);
 
+check('an unknown message is refused', handle(turn('message', [])), ['status' => 400]);
+
 require __DIR__ . '/saved_turns_test.php';

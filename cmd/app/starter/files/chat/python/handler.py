@@ -26,4 +26,8 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
         present.pop(turn["listener"], None)
         return {"values": {"present": present or None},
                 "publish": [{"body": {"present": {turn["listener"]: None}}}]}
+    # Refuse an unknown message, so that it waits for a version that knows it.
+    # It holds up later messages between the same two keys.
+    if turn["kind"] != "request":
+        return {"status": 400}
     return {"headers": {"Content-Type": "text/html; charset=utf-8"}, "text": PAGE}

@@ -24,3 +24,6 @@ class ChatTest(unittest.TestCase):
     def test_a_closed_listener_is_not_present(self) -> None:
         reply = handle(turn("close", values={"present": {"1a": "anna", "2b": "ben"}}))
         self.assertEqual(reply["values"], {"present": {"2b": "ben"}})
+
+    def test_an_unknown_message_is_refused(self) -> None:
+        self.assertEqual(handle(turn("message")), {"status": 400})
