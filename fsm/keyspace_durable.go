@@ -54,13 +54,16 @@ func (s *State) hasDurableKeys(group string) bool {
 	return exists && !g.Deleting && g.Service.IsDurable()
 }
 
-// nameDurableRoute gives a durable route the name of its shard map, and omits an empty list of senders.
+// nameDurableRoute gives a durable route the name of its shard map, and omits its empty lists.
 func nameDurableRoute(g *Group) {
 	if r := g.shardRoute(); r != nil && r.Senders != nil && len(*r.Senders) == 0 {
 		editShardRoute(g, func(r *ShardRoute) { r.Senders = nil })
 	}
 	if r := g.shardRoute(); r != nil && r.Origins != nil && len(*r.Origins) == 0 {
 		editShardRoute(g, func(r *ShardRoute) { r.Origins = nil })
+	}
+	if r := g.shardRoute(); r != nil && r.IdentityCookies != nil && len(*r.IdentityCookies) == 0 {
+		editShardRoute(g, func(r *ShardRoute) { r.IdentityCookies = nil })
 	}
 	if g.Service.IsDurable() && g.Service.RouteByShard.Keyspace == "" {
 		editShardRoute(g, func(r *ShardRoute) { r.Keyspace = g.Name })

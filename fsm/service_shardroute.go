@@ -33,6 +33,9 @@ type ShardRoute struct {
 	// Origins lists up to 64 other origins whose pages may open listeners with their visitors' cookies, such as
 	// "https://app.example.com", or "*" for all; none by default.
 	Origins *[]string `json:"origins,omitempty"`
+	// IdentityCookies names up to 16 cookies that identify a client. A repeat with an Idempotency-Key may then differ in
+	// other cookies. By default, all cookies must be the same.
+	IdentityCookies *[]string `json:"identityCookies,omitempty"`
 }
 
 const maxIdempotencyTTL = 30 * 24 * time.Hour
@@ -59,6 +62,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	s.validateAlarms(f)
 	r.validateSenders(f)
 	r.validateOrigins(f)
+	r.validateIdentityCookies(f)
 
 	strategy := s.Stickiness.Strategy
 	f.check(strategy != StickyTable && strategy != StickyHash, field, "cannot be combined with sticky or hash sessions, which choose an instance too; use shared sessions")

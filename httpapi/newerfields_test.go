@@ -64,7 +64,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Group{}, "groups/lots", "group lots", `{"template":"lots","minSize":0,"maxSize":1,"service":{"hosts":["lots.example.com"],"routeByShard":{"key":"path:2","durable":true,"idempotencyTTL":"1h","taskConcurrency":3,
 		"alarms":{"timeout":"2m","concurrency":9,"path":"/ring"}}}}`},
 	{fsm.Group{}, "groups/carts", "group carts", `{"template":"web","minSize":0,"maxSize":1,"service":{"hosts":["carts.example.com"],"instanceProtocol":"h2c",
-		"routeByShard":{"key":"header:cart","durable":true,"senders":["lots"],"origins":["https://app.example.com"],"alarms":{"grpcMethod":"shop.Cart/Alarm"}}}}`},
+		"routeByShard":{"key":"header:cart","durable":true,"senders":["lots"],"origins":["https://app.example.com"],"identityCookies":["sid"],"alarms":{"grpcMethod":"shop.Cart/Alarm"}}}}`},
 	{fsm.Keyspace{}, "keyspaces/lots-data", "keyspace lots-data", `{"alarmsPaused":true}`},
 	{fsm.Policy{}, "groups/shop/policies/a", "policy shop/a", `{"metric":"jobs","query":"sum(jobs)","queryInterval":"1m","queryTimeout":"20s","mode":"shadow","fallback":{"size":2,"after":"5m"},
 		"operator":"greater","threshold":5,"direction":"up","adjustment":1,"steps":[{"threshold":7.5,"adjustment":2},{"threshold":9,"adjustment":3}]}`},

@@ -12,13 +12,17 @@ import (
 // leader's clock may be behind.
 const ClockMargin = time.Minute
 
+// FingerprintSize is the length in bytes of one hash of a client's request.
+const FingerprintSize = 16
+
 // Receipt names the entry that remembers a request's response.
 type Receipt struct {
 	// Name is unique in the key, and valid UTF-8.
 	Name string
 	// Number rises with each request that reuses the name. It is 0 for an Idempotency-Key.
 	Number uint64
-	// Fingerprint is a hash of the request, which a repeat must share.
+	// Fingerprint is a hash of the request, which a repeat must share. A client's may be followed by an identity hash, which
+	// covers only the cookies that identify the client. A repeat must then share one of the two.
 	Fingerprint string
 	// OtherFingerprint, unless it is empty, is a second hash of the request. A stored receipt may have either.
 	OtherFingerprint string
@@ -39,8 +43,23 @@ const (
 // IsClients reports whether the receipt belongs to an Idempotency-Key.
 func (r *Receipt) IsClients() bool { return strings.HasPrefix(r.Name, ClientReceipt) }
 
-func (r *Receipt) matches(fingerprint string) bool {
-	return fingerprint == r.Fingerprint || (r.OtherFingerprint != "" && fingerprint == r.OtherFingerprint)
+// matches reports whether the request repeats the one that has stored a fingerprint. It reads no setting of the service, so
+// an unchanged request matches whichever cookies were named then or are named now.
+func (r *Receipt) matches(stored string) bool {
+	storedWhole, storedIdentity := r.splitFingerprint(stored)
+	whole, identity := r.splitFingerprint(r.Fingerprint)
+
+	isUnchanged := storedWhole == whole || (r.OtherFingerprint != "" && storedWhole == r.OtherFingerprint)
+	isSameClient := identity != "" && storedIdentity == identity
+	return isUnchanged || isSameClient
+}
+
+// splitFingerprint returns the hash of the whole request, and its identity hash or "".
+func (r *Receipt) splitFingerprint(fingerprint string) (whole, identity string) {
+	if len(fingerprint) != 2*FingerprintSize {
+		return fingerprint, ""
+	}
+	return fingerprint[:FingerprintSize], fingerprint[FingerprintSize:]
 }
 
 // storedReceipt is the value of that entry.

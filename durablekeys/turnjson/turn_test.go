@@ -3,6 +3,7 @@ package turnjson_test
 import (
 	"bufio"
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -158,6 +159,12 @@ func TestFingerprintsAreStable(t *testing.T) {
 	r := form(t, "POST /a?b", "one", []string{"A: 1\r\n\r\ntea"}, "Cookie: c")
 	if got := fmt.Sprintf("%x %x", r.Fingerprint(), r.FormFingerprint()); got != "3cf272c0a44309b84c244a47163a5dc7 32c89a86b9f606ebbc242922c8ba2dc9" {
 		t.Errorf("the fingerprints are %s", got)
+	}
+
+	r = mustRequest(t, "POST /a", "1", "Authorization: x", "Cookie: _ga=2; paceline=s; sid=a")
+	want := sha256.Sum256([]byte("\ncookies\nsid;tenant\nsid=a\npaceline=s\n\nPOST /a\nauthorization:x\n\n1"))
+	if got := r.IdentityFingerprint([]string{"tenant", "sid"}, "paceline"); got != string(want[:16]) {
+		t.Errorf("the identity fingerprint is %x", got)
 	}
 }
 

@@ -83,7 +83,7 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	case parsed.IdempotencyKey != "":
 		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
 		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: repeatWindow(r.service, r.wait)}
-		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed)
+		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, r.service)
 		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
 		r.mayOmitReceipt = !parsed.IsOperators()
 	default:
@@ -138,12 +138,13 @@ func (c *Client) send(ctx context.Context, r *request, client durablekeys.Client
 
 // fingerprints returns the hash that a request's receipt gets, and another that an earlier receipt may have. Release 0.7.0
 // stored only the hash that includes a form's boundary.
-func fingerprints(r *turnjson.Request) (stored, other string) {
+func fingerprints(r *turnjson.Request, service *fsm.Service) (stored, other string) {
 	plain, form := r.Fingerprint(), r.FormFingerprint()
+	identity := r.IdentityFingerprint(service.IdentityCookies())
 	if form != "" {
-		return form, plain
+		return form + identity, plain
 	}
-	return plain, ""
+	return plain + identity, ""
 }
 
 // ownerWait returns how long a request may wait for its key.

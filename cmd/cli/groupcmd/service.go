@@ -95,6 +95,9 @@ func shardRouteSummary(r *fsm.ShardRoute) string {
 		if r.Origins != nil {
 			text += ", listeners also from " + strings.Join(*r.Origins, " and ")
 		}
+		if r.IdentityCookies != nil {
+			text += ", identity cookies " + strings.Join(*r.IdentityCookies, " and ")
+		}
 		return text
 	}
 	if r.Key == "" {

@@ -51,6 +51,9 @@ func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Tie(cmd, "senders", "service.routeByShard.senders", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "senders", "none") })
 	cmd.Flags().StringArray("origins", nil, "with --handles listeners, another origin whose pages may listen, such as https://app.example.com (repeatable; replaces the current list), * or none")
 	f.Tie(cmd, "origins", "service.routeByShard.origins", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "origins", "none") })
+	cmd.Flags().StringArray("identity-cookies", nil,
+		"with --turns, a cookie that identifies a client, such as its session's; a repeat with an Idempotency-Key may differ in the others (repeatable; replaces the current list), or none (default: all cookies)")
+	f.Tie(cmd, "identity-cookies", "service.routeByShard.identityCookies", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "identity-cookies", "none") })
 	command.CompleteNothing(cmd, spec.DurableKeyFlags...)
 }
 

@@ -46,4 +46,4 @@ var SiteFlags = []string{
 }
 
 // DurableKeyFlags are the flags that need durable keys: those of alarms, and of the receipts of turns.
-var DurableKeyFlags = []string{"alarm-timeout", "alarm-concurrency", "task-concurrency", "alarm-path", "alarm-grpc-method", "idempotency-ttl", "senders", "origins"}
+var DurableKeyFlags = []string{"alarm-timeout", "alarm-concurrency", "task-concurrency", "alarm-path", "alarm-grpc-method", "idempotency-ttl", "senders", "origins", "identity-cookies"}
