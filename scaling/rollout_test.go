@@ -269,10 +269,11 @@ func TestNothingStopsForVersionThatFitsNowhere(t *testing.T) {
 }
 
 func TestClosedGroupTriesVersionWhenItOpens(t *testing.T) {
-	w := newWorld(t, 0, fsm.Update{})
-	w.change(func(g *fsm.Group) { g.MaxSize = 0 })
+	w := newWorld(t, 1, fsm.Update{})
+	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 0, 0 })
 	w.deploy(exits)
 	w.until(fsm.RolloutStalled)
+	w.says("to test it: paceline group update web --max 1")
 	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 2, 2 })
 	w.until(fsm.RolloutRolledBack)
 	w.serving(map[int]int{2: 2})

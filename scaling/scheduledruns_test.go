@@ -113,3 +113,30 @@ func TestCronOnVolumesRunsBesideTheOldInstance(t *testing.T) {
 	w.tick()
 	w.expectRun(fsm.RunPlanned, 2, "")
 }
+
+func TestGroupWithOnlyACronGetsItsNewVersion(t *testing.T) {
+	for name, c := range map[string]struct {
+		size       int
+		hasService bool
+		// before is the rollout's state before the cron exists, and after its state and the version of the run afterwards.
+		before, after fsm.RolloutState
+		version       int
+	}{
+		"it never had an instance": {0, false, fsm.RolloutSucceeded, fsm.RolloutSucceeded, 3},
+		"a former worker":          {1, false, fsm.RolloutStalled, fsm.RolloutSucceeded, 3},
+		"a stopped server":         {1, true, fsm.RolloutStalled, fsm.RolloutStalled, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := &volumeWorld{world: newWorld(t, c.size, fsm.Update{}, func(w *world) { w.hasService = c.hasService })}
+			w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 0, 0 })
+			w.deploy(good)
+			w.until(c.before)
+
+			w.must(t, fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "task", At: "* * * * *", Command: []string{"/task"}}})
+			w.run(time.Minute)
+			w.until(c.after)
+			w.must(t, fsm.RunCron{Group: "web", Cron: "task"})
+			w.expectRun(fsm.RunPending, c.version, "")
+		})
+	}
+}

@@ -122,7 +122,7 @@ func replacingStall(g *group.Group, placed capacity.Placement, progressAt time.T
 	case budget.TerminationObstacle(g) != "":
 		return stall{reason: budget.TerminationObstacle(g)}
 	case cannotTry(g):
-		return stall{reason: "the version cannot be tested while maxSize is 0"}
+		return stall{reason: "the version cannot be tested while maxSize is 0; to test it: paceline group update " + g.Spec.Name + " --max 1"}
 	case g.NumBaked() >= g.Keep[own]: // only the old instances' end is awaited, for as long as their template allows
 		if late := g.Ending.Where(g.IsOutdated).Where(g.IsOverdue); len(late) > 0 {
 			return stall{reason: fmt.Sprintf("instance %s is not stopping; check the log of node %s", late[0].ID, late[0].Node)}

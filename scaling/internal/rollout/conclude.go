@@ -100,7 +100,23 @@ func mustEndFirst(g *group.Group, i *fsm.Instance) bool {
 func cannotTry(g *group.Group) bool {
 	t := g.Sources[own].Template
 	isJob := t != nil && t.IsJob()
-	return g.Spec.Closed() && g.IsTrying() && !g.Previous.IsZero() && !isJob
+	return g.Spec.Closed() && g.IsTrying() && !g.Previous.IsZero() && !isJob && !expectsNoInstance(g)
+}
+
+// expectsNoInstance reports whether a group that allows no instance is not merely stopped: it has only crons, or no
+// instance has tried its old version either.
+func expectsNoInstance(g *group.Group) bool {
+	if g.Spec.EveryNode {
+		return false
+	}
+
+	hasCron := false
+	for range g.State.Crons.Prefix(g.Spec.Name + "/") {
+		hasCron = true
+	}
+	previous, exists := g.State.Rollouts.Get(fsm.RolloutKey(g.Spec.Name, g.Previous.Rollout))
+	neverRan := exists && previous.Outcome == fsm.NotTried && len(g.Instances) == 0
+	return (hasCron && g.Spec.Service == nil) || neverRan
 }
 
 // afterFailure returns the state and the outcome of a rollout whose version has failed. The rollout rolls back if the
