@@ -70,6 +70,8 @@ var commands = append(commandsOfKinds(), []commandEntry{
 
 	entry[ReportVolumes](),
 	entry[ReportPrepared](),
+	entry[ReportVolumeLaunch](),
+	entry[ReportVolumeWrites](),
 	entry[MoveVolumes]().audited(always),
 	entry[CancelVolumeMove]().audited(always),
 	entry[FreezeVolumes](),

@@ -87,6 +87,7 @@ func CompareTemplates(before, after *Template) []Difference {
 		_ = decodeJSON(raw, &d)
 		delete(d, "version")
 		delete(d, "allowedEnv")
+		delete(d, "rejectsRedirects")
 		return d
 	}
 	return Compare(describe(before), describe(after))

@@ -72,7 +72,7 @@ func TestCostOfAWrite(t *testing.T) {
 		name, value string
 		limit       cost
 	}{
-		{"a new row", "x", cost{allocations: 20, allocatedBytes: 2350, keptBytes: 400}},
+		{"a new row", "x", cost{allocations: 20, allocatedBytes: 2350, keptBytes: 440}},
 		{"a new version", "y", cost{allocations: 36, allocatedBytes: 4800, keptBytes: 30}},
 	} {
 		got := costOfWrites(t, m, c.value)

@@ -274,6 +274,7 @@ func TestGoldenFiles(t *testing.T) {
 	log = append(log, entryOf(t, uint64(len(log)+1), fsm.RaiseLevel{To: fsm.LevelProducts},
 		fsm.RecordClockOffset{Offset: fsm.ClockOffset{MeasuredAt: start, Until: start.AddDate(0, 0, 1)}}))
 	log = withGoldenErasures(t, log)
+	log = withGoldenVolumeUse(t, log)
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)

@@ -111,6 +111,8 @@ type Rollout struct {
 	// Watch is the judgement of the version's traffic after the rollout has succeeded; omitted if there is none.
 	// After a blue/green switch it begins with the first suspicion.
 	Watch RolloutWatch `json:"watch,omitzero"`
+	// VolumeUse is what the new version has done on the group's volumes; omitted before its first launch on them.
+	VolumeUse VolumeUse `json:"volumeUse,omitzero"`
 	// StartedAt is when it began.
 	StartedAt time.Time `json:"startedAt"`
 	// ProgressAt is when the rollout started, was resumed or last replaced an instance.
@@ -257,6 +259,9 @@ func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
 		r.ID = last.ID + 1
 		if !last.State.Terminal() {
 			r.Supersedes = last.ID
+			if last.From == r.From && last.State != RolloutRollingBack { // the files stay as its version has left them
+				r.VolumeUse = last.VolumeUse
+			}
 			tx.drainIdleSide(last, "its rollout was superseded")
 			tx.moveRollout(last, RolloutSuperseded, fmt.Sprintf("rollout %d to %s took its place", r.ID, r.To))
 		}

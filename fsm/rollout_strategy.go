@@ -18,7 +18,8 @@ type Update struct {
 	// Deadline is how long a rollout may make no progress, in addition to Bake, before it is marked stalled; 10m by
 	// default.
 	Deadline Duration `json:"deadline,omitzero"`
-	// AutoRollback rolls back a failed version automatically; true by default.
+	// AutoRollback rolls back a failed version automatically; true by default. If it is false, the old version
+	// does not start on a volume on which the new one has been launched, unless both allow an overlap.
 	AutoRollback *bool `json:"autoRollback,omitempty"`
 	// Canary lists increasing traffic percentages, up to 50, at which the new version is compared with the old one
 	// before replacing it. A final step of 100 is optional.

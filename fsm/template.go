@@ -86,6 +86,9 @@ type Template struct {
 	// AllowedEnv lists the variables in Environment that make programs load code and were allowed by the node that
 	// accepted this version.
 	AllowedEnv []string `json:"allowedEnv,omitempty"`
+	// RejectsRedirects is set by the cluster, and makes "200-299" the default statuses of http checks. A template that was
+	// created below feature level 17 lacks it in all of its versions, and its default is "200-399".
+	RejectsRedirects bool `json:"rejectsRedirects,omitempty"`
 	// CopyOf is set by the cluster on the template of a copy from a backup, and names the group that was saved. Its
 	// containers have no network, and its instances no address and no token.
 	CopyOf string `json:"copyOf,omitempty"`
@@ -137,7 +140,7 @@ var templateTable = tableSpec[Template]{
 
 var templateKind = declare(kindSpec[Template]{
 	name: KindTemplate, path: "/v1/templates/{template}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"allowedEnv", "copyOf", "createdAt", "revision"},
+	status:   []string{"allowedEnv", "copyOf", "createdAt", "rejectsRedirects", "revision"},
 	table:    &templateTable,
 	rows:     func(s *State) *Table[Template] { return &s.Templates },
 	commands: []commandEntry{entry[PutTemplate](), entry[DeleteTemplate]()},
@@ -290,11 +293,14 @@ func (n *Networking) validate(f *fieldErrors, driver string) {
 func finite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
 
 // sameSpec reports whether two versions describe the same instances.
-func (t *Template) sameSpec(o *Template) bool {
-	a, b := *t, *o
-	a.Version, a.Revision, a.CreatedAt, a.AllowedEnv = 0, 0, time.Time{}, nil
-	b.Version, b.Revision, b.CreatedAt, b.AllowedEnv = 0, 0, time.Time{}, nil
-	return reflect.DeepEqual(a, b)
+func (t *Template) sameSpec(o *Template) bool { return reflect.DeepEqual(t.Settings(), o.Settings()) }
+
+// Settings returns the template without the fields that the cluster sets in each version.
+func (t *Template) Settings() Template {
+	s := *t
+	s.Version, s.Revision, s.CreatedAt = 0, 0, time.Time{}
+	s.AllowedEnv, s.RejectsRedirects = nil, false
+	return s
 }
 
 // TemplateAt returns one version of a template, current or superseded.
@@ -356,6 +362,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 		if err := cmp.Or(tx.checkRevision("template", t.Name, c.IfRevision, 0), c.checkLoaders(tx.Level())); err != nil {
 			return nil, err
 		}
+		t.RejectsRedirects = tx.Level() >= LevelDefaults
 		tx.created = true
 		return tx.put(&tx.State.Templates, &t), nil
 	}
@@ -372,6 +379,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 		tx.put(&tx.State.TemplateVersions, old)
 	}
 	t.Version = old.Version + 1
+	t.RejectsRedirects = old.RejectsRedirects // or the next deploy of a site that works would fail
 	return tx.put(&tx.State.Templates, &t), nil
 }
 

@@ -22,7 +22,7 @@ type HealthCheck struct {
 	// rejected in writes.
 	Headers map[string]string `json:"headers,omitempty"`
 	// Statuses are the healthy responses to an http check, each a status such as "204" or a range such as "200-299";
-	// "200-399" by default.
+	// "200-299" by default, or "200-399" in a template without rejectsRedirects.
 	Statuses []string `json:"statuses,omitempty"`
 	// HTTPS makes an http check use TLS. The instance's certificate is not verified.
 	HTTPS bool `json:"https,omitempty"`
@@ -83,6 +83,9 @@ func (t *Template) CheckOrDefault() HealthCheck {
 	c.Fall = cmp.Or(c.Fall, 3)
 	if c.Type == CheckHTTP && c.Path == "" {
 		c.Path = "/"
+	}
+	if c.Type == CheckHTTP && len(c.Statuses) == 0 && t.RejectsRedirects {
+		c.Statuses = []string{"200-299"}
 	}
 	return c
 }

@@ -29,3 +29,30 @@ func TestAcceptsStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectsFailOnlyInNewTemplates(t *testing.T) {
+	put := func(name, path string, claim bool) fsm.PutTemplate {
+		check := &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: path}
+		return fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: fsm.SampleCommand,
+			HealthCheck: check, TrafficCheck: check, CatchUpCheck: check, RejectsRedirects: claim}}
+	}
+	lenient := put("lenient", "/", false)
+	lenient.Template.HealthCheck.Statuses = []string{"200-399"}
+
+	h := &holder{t: t, m: fsm.NewMachine()}
+	h.must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelDefaults - 1}, put("old", "/", false))
+	h.must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+	h.must(put("old", "/next", true), put("new", "/", false), put("new", "/next", false), put("new", "/next", false), lenient)
+
+	for name, passes := range map[string]bool{"old": true, "new": false, "lenient": true} {
+		stored, _ := h.m.State().Templates.Get(name)
+		for _, check := range []fsm.HealthCheck{stored.CheckOrDefault(), stored.TrafficCheckOrDefault(), stored.CatchUpCheckOrDefault()} {
+			if check.AcceptsStatus(302) != passes || !check.AcceptsStatus(204) {
+				t.Errorf("template %s accepts %v", name, check.Statuses)
+			}
+		}
+		if stored.Version > 2 {
+			t.Errorf("the same description of template %s has made version %d", name, stored.Version)
+		}
+	}
+}

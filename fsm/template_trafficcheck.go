@@ -35,12 +35,12 @@ func (i *Instance) servesAndPasses() bool { return i.Serves() && i.Traffic != Ch
 // TrafficCheckOrDefault returns the template's traffic check with every default filled in. Its type is none if the
 // template has no such check.
 func (t *Template) TrafficCheckOrDefault() HealthCheck {
-	return checkEvery(t.TrafficCheck, time.Second)
+	return t.checkEvery(t.TrafficCheck, time.Second)
 }
 
 // CatchUpCheckOrDefault is like [Template.TrafficCheckOrDefault], for the catch-up check.
 func (t *Template) CatchUpCheckOrDefault() HealthCheck {
-	return checkEvery(t.CatchUpCheck, 2*time.Second)
+	return t.checkEvery(t.CatchUpCheck, 2*time.Second)
 }
 
 // CheckedPorts returns the ports inside a container that its traffic check and its catch-up check name. The node reaches
@@ -56,8 +56,8 @@ func (t *Template) CheckedPorts() (ports []int) {
 }
 
 // checkEvery fills in the defaults of a health check, but with another default interval and without a grace period.
-func checkEvery(check *HealthCheck, interval time.Duration) HealthCheck {
-	c := (&Template{HealthCheck: check}).CheckOrDefault()
+func (t *Template) checkEvery(check *HealthCheck, interval time.Duration) HealthCheck {
+	c := (&Template{HealthCheck: check, RejectsRedirects: t.RejectsRedirects}).CheckOrDefault()
 	c.Grace = 0
 	if check != nil && c.Type != CheckTTL {
 		c.Interval = check.Interval.Or(interval)

@@ -1,10 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/zeebo/xxh3"
 )
@@ -85,8 +85,12 @@ func (tx *Tx) holdRestoredGuests(old *State, vs *VolumeSet) {
 
 		g, exists := tx.Groups.Get(guest.Group)
 		isGuest := exists && len(tx.MountsFrom(vs.Group, g.Name, g.Release())) > 0
-		if isGuest && !guest.Healthy.IsZero() && old.VolumeSets.Has(vs.Group) && !tx.runsAsBefore(g, old, guest.Healthy) {
+		switch {
+		case !isGuest || !old.VolumeSets.Has(vs.Group):
+		case !guest.Healthy.IsZero() && !tx.runsAsBefore(g, old, guest.Healthy):
 			vs.Held = fmt.Sprintf("a restore set its guest %s to %s, but another version was last healthy on its volumes", g.Name, g.Release())
+		case tx.differsFromWriter(g, old):
+			vs.Held = fmt.Sprintf("a restore set its guest %s to %s, but another version may have written to its volumes", g.Name, g.Release())
 		}
 	}
 }
@@ -128,7 +132,7 @@ func (vs *VolumeSet) AwaitsSeed(m VolumeMount) bool {
 	return exists && m.Seed != "" && !v.Started && v.Replaces == "" && vs.Loading == ""
 }
 
-// guestVersions identifies the settings with which each writing guest was last healthy on a set; nil if there is none.
+// guestVersions identifies the settings with which each writing guest last used a set; nil if there is none.
 func (s *State) guestVersions(vs *VolumeSet) (hashes map[string]string) {
 	for _, guest := range vs.Guests {
 		if guest.Healthy.IsZero() {
@@ -138,7 +142,7 @@ func (s *State) guestVersions(vs *VolumeSet) (hashes map[string]string) {
 		if hashes == nil {
 			hashes = map[string]string{}
 		}
-		hashes[guest.Group] = s.settingsHash(guest.Healthy)
+		hashes[guest.Group] = s.settingsHash(cmp.Or(s.VolumeUseOf(guest.Group).By, guest.Healthy))
 	}
 	return hashes
 }
@@ -161,8 +165,6 @@ func (s *State) settingsHash(r Release) string {
 		return ""
 	}
 
-	settings := *t
-	settings.Version, settings.Revision, settings.CreatedAt, settings.AllowedEnv = 0, 0, time.Time{}, nil
-	encoded, _ := json.Marshal(settings) // a template always encodes
+	encoded, _ := json.Marshal(t.Settings()) // a template always encodes
 	return fmt.Sprintf("%016x", xxh3.Hash(encoded))
 }

@@ -306,8 +306,8 @@ func (tx *Tx) releaseHold(group string) {
 	}
 }
 
-// AutoRollbackObstacle says why only a user may roll a group back to a release, or "". Another
-// version that was healthy on the data may have converted the files, unless both are made to run side by side.
+// AutoRollbackObstacle says why only a user may roll a group back to a release, or "". Another version that was healthy
+// on the data, or another program that has written to it, may have converted the files, unless both are made to run side by side.
 func (s *State) AutoRollbackObstacle(group string, to Release) string {
 	if s.CheckMounts(group, to) != nil || s.checkKeepsShares(group, to) != nil {
 		return fmt.Sprintf("%s has other volumes", to)
@@ -319,7 +319,7 @@ func (s *State) AutoRollbackObstacle(group string, to Release) string {
 			return fmt.Sprintf("%s has been healthy on the volume, and may have converted its data", healthy)
 		}
 	}
-	return ""
+	return s.volumeUseObstacle(group, to)
 }
 
 // writeVolumes attaches the volumes of a group that is being written; old is nil for a new one.

@@ -102,10 +102,21 @@ func (tx *Tx) holdRestoredGroup(old *State, vs *VolumeSet) {
 	tx.holdRestoredGuests(old, vs)
 
 	g, exists := tx.Groups.Get(vs.Group)
-	if exists && !vs.Healthy.IsZero() && old.VolumeSets.Has(vs.Group) && !tx.runsAsBefore(g, old, vs.Healthy) {
+	switch {
+	case !exists || !old.VolumeSets.Has(vs.Group):
+	case !vs.Healthy.IsZero() && !tx.runsAsBefore(g, old, vs.Healthy):
 		vs.Held = fmt.Sprintf("a restore set it to %s, but another version was last healthy on its volumes", g.Release())
+	case tx.differsFromWriter(g, old):
+		vs.Held = fmt.Sprintf("a restore set it to %s, but another version may have written to its volumes", g.Release())
 	}
 	tx.storeVolumes(vs)
+}
+
+// differsFromWriter reports whether a rollout in the state before a restore may have written to the volumes of a restored
+// group with other settings than the group has.
+func (s *State) differsFromWriter(g *Group, old *State) bool {
+	writer := old.VolumeUseOf(g.Name).By
+	return !writer.IsZero() && !s.runsAsBefore(g, old, writer)
 }
 
 // runsAsBefore reports whether a restored group has the settings of a release in the state before the restore.

@@ -60,7 +60,7 @@ func (s *State) asEarlier(vs *VolumeSet) *EarlierVolumes {
 
 	r := g.Release()
 	if s.ActiveRollout(g.Name) != nil {
-		r = cmp.Or(vs.Healthy, r)
+		r = cmp.Or(s.VolumeUseOf(g.Name).By, vs.Healthy, r)
 	}
 	e.Template, _ = s.TemplateAt(r.Template, r.Version)
 	e.Secrets = s.secretHashes(g.Name, r)

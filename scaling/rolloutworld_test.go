@@ -30,6 +30,7 @@ const (
 // world plays the reconciler and the nodes of group web, second by second.
 type world struct {
 	*scene
+	writeChecks
 	now                           time.Time
 	behaves                       map[int]string    // by version
 	port                          int               // of the next version
@@ -117,6 +118,7 @@ func (w *world) tick() {
 			w.must(w.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: n.Incarnation, Reports: []fsm.InstanceReport{r}})
 		}
 	}
+	w.attendWrites(w.t, w.cluster, "web")
 	before := w.carrying()
 	main, served := w.servingInMainPool(), w.servedNodes()
 	planner := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}

@@ -27,6 +27,7 @@ const catchUpTime = 15 * time.Second
 // with its number, and db1 is the primary.
 type setWorld struct {
 	*cluster
+	writeChecks
 	t   *testing.T
 	id  func() string
 	now time.Time
@@ -129,6 +130,7 @@ func (w *setWorld) tick() {
 		if i := w.instance(name); i.ID != "" && !w.isAway(i.Node) {
 			w.attend(i)
 		}
+		w.attendWrites(w.t, w.cluster, name)
 	}
 
 	for _, g := range w.plan().Groups {

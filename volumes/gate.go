@@ -105,7 +105,7 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 			return driver.Mounts{}, err
 		}
 	}
-	return mounts, nil
+	return mounts, m.recordLaunch(ctx, row, t, ids)
 }
 
 // checkUsers fails unless a launch may begin beside all users of an owner's directories, and returns their drivers.

@@ -87,6 +87,7 @@ func (m *Manager) pass() {
 		if vs.Node == m.cfg.Node {
 			reports = append(reports, m.checkVolumes(s, vs, tasks)...)
 			m.addPreparation(s, vs, tasks)
+			m.addWriteChecks(s, vs, tasks)
 			m.addEviction(s, vs.Group, tasks)
 		}
 	}

@@ -32,7 +32,9 @@ var errTooLarge = errors.New("too many files to measure")
 type usage struct {
 	Bytes      int64
 	ModifiedAt time.Time
-	files      int
+	// ChangedAt is the latest ctime, which a program cannot set back.
+	ChangedAt time.Time
+	files     int
 }
 
 // measurement is the last, or the running, one of a directory.
@@ -175,5 +177,8 @@ func (u *usage) add(info fs.FileInfo) {
 	u.Bytes += diskSpace(info)
 	if info.ModTime().After(u.ModifiedAt) {
 		u.ModifiedAt = info.ModTime()
+	}
+	if changedAt(info).After(u.ChangedAt) {
+		u.ChangedAt = changedAt(info)
 	}
 }

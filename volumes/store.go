@@ -27,6 +27,7 @@ const (
 // Store is the directories of a node's volumes. Its methods are safe for concurrent use.
 //
 //	GROUP.NAME.ID.GENERATION/volume.json
+//	GROUP.NAME.ID.GENERATION/launched.GROUP
 //	GROUP.NAME.ID.GENERATION/data/
 //	mounts/GROUP/NAME                      a link to data/
 type Store struct {

@@ -38,7 +38,7 @@ func (t *translation) hasServer() bool {
 // noteRollouts explains how a new version replaces a service's containers.
 func (t *translation) noteRollouts() {
 	if t.hasServer() {
-		t.explain(t.file, "a new version must become healthy, or it is rolled back; the old one runs meanwhile if it has replicas, or is public without a volume")
+		t.explain(t.file, "a new version must become healthy, or it is rolled back, unless it may have converted a volume; the old one runs meanwhile if it has replicas, or is public without a volume")
 	}
 }
 

@@ -78,6 +78,8 @@ func checkTransport(c fsm.HealthCheck) *http.Transport {
 // statusAdvice names the flag that may fix a failing status. Frameworks reject an unknown Host with 400, 403 or 421.
 func statusAdvice(status int, c fsm.HealthCheck) string {
 	switch {
+	case status >= http.StatusMultipleChoices && status < http.StatusBadRequest:
+		return "; check a path that does not redirect, or set --check-header 'X-Forwarded-Proto: https' or --check-status 200-399"
 	case status != http.StatusBadRequest && status != http.StatusForbidden && status != http.StatusMisdirectedRequest:
 		return ""
 	case c.Host == "":

@@ -41,6 +41,7 @@ func TestHTTPCheckSettings(t *testing.T) {
 
 	const host = "shop.example.test:8443"
 	const setHost = "; if the program accepts only certain hosts, set --check-host"
+	const avoidRedirect = "; check a path that does not redirect, or set --check-header 'X-Forwarded-Proto: https' or --check-status 200-399"
 	success, forwarded := []string{"200-299"}, map[string]string{"x-forwarded-proto": "https"}
 	for name, c := range map[string]struct {
 		server *httptest.Server
@@ -53,7 +54,7 @@ func TestHTTPCheckSettings(t *testing.T) {
 		"not found":        {plain, fsm.HealthCheck{Path: "/404"}, "returned 404 Not Found"},
 		"wrong host":       {plain, fsm.HealthCheck{Path: "/", Host: "a.test"}, "returned 400 Bad Request; check that the program accepts the host set with --check-host"},
 		"redirect":         {plain, fsm.HealthCheck{Path: "/", Host: host}, ""},
-		"refused redirect": {plain, fsm.HealthCheck{Path: "/", Host: host, Statuses: success}, "returned 301 Moved Permanently"},
+		"refused redirect": {plain, fsm.HealthCheck{Path: "/", Host: host, Statuses: success}, "returned 301 Moved Permanently" + avoidRedirect},
 		"header":           {plain, fsm.HealthCheck{Path: "/", Host: host, Statuses: success, Headers: forwarded}, ""},
 		"accepted 401":     {plain, fsm.HealthCheck{Path: "/401", Statuses: []string{"200", "401"}}, ""},
 		"https":            {secure, fsm.HealthCheck{Path: "/", Host: host, Statuses: success, HTTPS: true}, ""},

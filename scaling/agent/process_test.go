@@ -210,7 +210,7 @@ func TestHealthChecksAsTheyAre(t *testing.T) {
 		reason string
 	}{
 		{"http", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz"}, ""},
-		{"http with a redirect, which is healthy and not followed", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/moved"}, ""},
+		{"http with a redirect, which is accepted and not followed", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/moved", Statuses: []string{"200-399"}}, ""},
 		{"http with an endless body", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/endless", Rise: 3}, ""},
 		{"tcp", fsm.HealthCheck{Type: fsm.CheckTCP}, ""},
 		{"exec", fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/bin/true"}}, ""},

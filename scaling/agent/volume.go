@@ -42,6 +42,9 @@ func (a *Agent) concernsVolumes(s *fsm.State, c fsm.Change) bool {
 	case fsm.TableInstances:
 		row, _ := c.New().(*fsm.Instance)
 		return row != nil && row.Node == a.cfg.Node && (s.VolumeSets.Has(row.Group) || s.UsesVolumes(row))
+	case fsm.TableRuns:
+		run, _ := c.New().(*fsm.Run)
+		return run != nil && s.AwaitsWriteCheck(run.Group)
 	}
 	return false
 }

@@ -37,10 +37,10 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 		return 0, nil, fsm.Errorf(fsm.Conflict, "group", group, "is held: %s", vs.Held).WithHint("deploy the version that fits the data, and save it again")
 	}
 
-	req := request{Group: group, Index: now.Index(), Versions: []fsm.Release{g.Release(), vs.Healthy}}
+	req := request{Group: group, Index: now.Index(), Versions: []fsm.Release{g.Release(), vs.Healthy, saved.VolumeUseOf(group).By}}
 	for _, name := range saved.GuestsOf(group) {
 		guest, _ := saved.Groups.Get(name)
-		req.Versions = append(req.Versions, guest.Release(), vs.HealthyOf(name))
+		req.Versions = append(req.Versions, guest.Release(), vs.HealthyOf(name), saved.VolumeUseOf(name).By)
 	}
 
 	present, _ := now.VolumeSets.Get(group)

@@ -128,6 +128,7 @@ func (j *job) checkVersions() error {
 
 	for _, group := range append(st.GuestsOf(j.Group), j.Group) {
 		add(group, vs.HealthyOf(group))
+		add(group, st.VolumeUseOf(group).By)
 	}
 	instances, runs := st.VolumeUsers(j.Group)
 	for _, i := range instances {

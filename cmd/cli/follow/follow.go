@@ -44,7 +44,6 @@ func New(out *output.Printer, c *client.Client, cmd *cobra.Command) Follower {
 // the rollout reaches the state want. index is a log index at which the rollout exists; older responses are ignored.
 func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
 	n := newNarrator(f.Out, r)
-	redirect := &redirectWarning{client: f.Client, out: f.Out.Stderr}
 	var volumes volumeWait
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := f.Client.GroupStatus(ctx, r.Group, opts...)
@@ -58,9 +57,8 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 			return false
 		}
 		r = st.Rollout
-		if want == fsm.RolloutSucceeded { // the next two steps concern the new version, which a rollback abandons
+		if want == fsm.RolloutSucceeded { // the run belongs to the new version, which a rollback abandons
 			f.printRunFirst(ctx, n, *st)
-			redirect.warn(ctx, st)
 		}
 		if r.State == fsm.RolloutRolledBack && n.oldKeptServing {
 			n.oldKeptServing = !f.mayRouteByShard(ctx, r.Group)

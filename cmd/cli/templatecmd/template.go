@@ -175,7 +175,7 @@ func checkSummary(t *fsm.Template) string {
 	}
 
 	text := strings.TrimSpace(kind + " " + check.Host + check.Path + check.Service)
-	if len(check.Statuses) > 0 {
+	if t.HealthCheck != nil && len(t.HealthCheck.Statuses) > 0 { // not the default
 		text += ", status " + strings.Join(check.Statuses, ",")
 	}
 	if len(check.Headers) > 0 {

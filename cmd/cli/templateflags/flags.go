@@ -33,7 +33,7 @@ func checkFields(cmd *cobra.Command, f *spec.Fields) {
 	headers := cmd.Flags().StringArray("check-header", nil, "request header of an http check, as 'NAME: VALUE' (repeatable); 'NAME:' removes it")
 	f.Tie(cmd, "check-header", "healthCheck.headers", func(*cobra.Command) (any, error) { return ParseHeaders(*headers) })
 
-	statuses := cmd.Flags().StringArray("check-status", nil, "statuses that pass an http check, such as 200-299,401; replaces the current list (default 200-399)")
+	statuses := cmd.Flags().StringArray("check-status", nil, "statuses that pass an http check, such as 200-299,401; replaces the current list (default 200-299)")
 	f.Tie(cmd, "check-status", "healthCheck.statuses", func(*cobra.Command) (any, error) {
 		return strings.Fields(strings.ReplaceAll(strings.Join(*statuses, ","), ",", " ")), nil
 	})

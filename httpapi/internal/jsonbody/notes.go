@@ -75,6 +75,7 @@ var Notes = withStatusFields(map[string]Note{
 	"Volume":            {Enums: map[string][]any{"state": {"pending", "creating", "ready", "detached", "unused", "moving", "node_down", "missing", "deleted", "unknown"}}},
 	"VolumeCopy":        {Enums: map[string][]any{"state": {"retired", "deleting", "unknown"}}},
 	"VolumeMove":        {Enums: map[string][]any{"phase": {"copying", "waiting", "frozen", "failed"}}},
+	"VolumeUse":         {Enums: map[string][]any{"writes": {"unchecked", "found", "unknown"}}},
 	"RolloutWatch":      {Enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
 	"Instance":          instanceNote,
 	"ProtectedInstance": instanceNote,

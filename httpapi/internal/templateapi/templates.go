@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -136,7 +135,7 @@ func (h *Handlers) newTemplateResource() api.Resource[fsm.Template] {
 			err := body(t, func() {
 				sent, t.Name = t.Name, name
 				t.Driver = cmp.Or(t.Driver, deploy.DefaultDriver(t.Image != ""))
-				t.Version, t.Revision, t.CreatedAt, t.AllowedEnv = 0, 0, time.Time{}, nil
+				*t = t.Settings()
 			})
 			if err := api.SameName("template", "name", name, sent, err); err != nil {
 				return nil, err

@@ -153,6 +153,9 @@ func launchVerdict(g *group.Group, placedOn []string) string {
 	if len(bad) < EnoughFailures || len(bad) <= good || !oldIsWell(g) {
 		return ""
 	}
+	if g.State.HasUncheckedWrites(g.Spec.Name) { // the check decides between a rollback and a failure
+		return ""
+	}
 
 	last := bad[len(bad)-1]
 	isOneNode := !bad.Any(func(i *fsm.Instance) bool { return i.Node != last.Node })

@@ -64,6 +64,11 @@ func progressBehindRun(g *group.Group, obstacle string) (p fsm.RolloutProgress) 
 	case r.State == fsm.RunUnknown:
 		p.State, p.Outcome = fsm.RolloutPaused, fmt.Sprintf("the outcome of %s is unknown: %s", r.Title(), r.Reason)
 		p.AsksAbout = r.ID
+	case r.State.Terminal() && g.State.HasUncheckedWrites(g.Spec.Name): // the check decides between a rollback and a failure
+		p = g.Rollout.RolloutProgress
+		if p.State == fsm.RolloutRunning {
+			p.Waiting = g.Volumes.Wait()
+		}
 	case r.State.Terminal():
 		p.State, p.Outcome = afterFailure(g, fmt.Sprintf("%s failed: %s", r.Title(), r.Reason))
 		if p.State == fsm.RolloutFailed {

@@ -165,11 +165,13 @@ func volumeObstacle(g *group.Group, r *fsm.Run, t *fsm.Template) string {
 
 // cronObstacle says why a rollout keeps a cron's run off the group's volumes, or returns "". The run has the last good
 // version. Once the instance of that version has stopped, the new one may convert the files, even if it then fails.
+// A migration may convert them even earlier.
 func cronObstacle(g *group.Group, r *fsm.Run) string {
 	if r.Cron == "" || !g.Volumes.Exist() || g.Rollout == nil || g.Rollout.From.SameVersion(g.Rollout.To) {
 		return ""
 	}
-	if g.Ledger.Instances[r.Group].Any(func(i *fsm.Instance) bool { return i.Serves() && i.Release().SameVersion(r.Release) }) {
+	stillServes := g.Ledger.Instances[r.Group].Any(func(i *fsm.Instance) bool { return i.Serves() && i.Release().SameVersion(r.Release) })
+	if stillServes && g.RollbackObstacle() == "" {
 		return ""
 	}
 	return fmt.Sprintf("rollout %d has not ended, and a version other than %s may have converted the data on the volumes", g.Rollout.ID, r.Release)

@@ -96,7 +96,16 @@ func (v *Volumes) Wait() string {
 	case n != nil && n.State == fsm.NodeStateDraining && v.group.Set != "":
 		return capacity.VolumeNodeText(n.Name, "is drained")
 	}
-	return v.SharingWait()
+	return cmp.Or(v.SharingWait(), v.writeCheckWait())
+}
+
+// writeCheckWait says that the node has yet to find out whether the old version may start again, or returns "".
+func (v *Volumes) writeCheckWait() string {
+	s := v.ledger.State
+	if !v.Exist() || !s.AwaitsWriteCheck(v.group.Name) {
+		return ""
+	}
+	return fmt.Sprintf("its node checks whether %s has written to the volumes", s.VolumeUseOf(v.group.Name).By)
 }
 
 // RunWait says what a pending run has to wait for, or returns "". Beyond the reasons of [Volumes.Wait], a run waits for the
@@ -173,7 +182,7 @@ func (v *Volumes) ownerWait() string {
 
 // LaunchObstacle says why the state would refuse a launch of a release because of volumes, or returns "".
 func (v *Volumes) LaunchObstacle(r fsm.Release, t *fsm.Template) string {
-	if wait := cmp.Or(v.DumpWait(), v.ownerWait()); wait != "" {
+	if wait := cmp.Or(v.DumpWait(), v.ownerWait(), v.writeCheckWait()); wait != "" {
 		return wait
 	}
 	if !v.Exist() && len(t.Volumes) == 0 {
