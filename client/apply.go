@@ -42,6 +42,8 @@ type ApplyRequest struct {
 	Plan string `json:"plan,omitempty"`
 	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.
 	ChangeVolumes bool `json:"changeVolumes,omitempty"`
+	// AdoptData lets new groups use the durable keys, tasks and volumes that deleted groups of their names have left.
+	AdoptData bool `json:"adoptData,omitempty"`
 	// Reshard allows keyspaces another layout, and starts their reshards. Without it, a plan shows such a change, and an
 	// apply rejects it.
 	Reshard bool `json:"reshard,omitempty"`

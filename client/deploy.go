@@ -50,14 +50,14 @@ type Deployment struct {
 }
 
 // Deploy writes a group and the next version of its template atomically, creating both if needed, and returns
-// without waiting for the rollout. It accepts [WithReason], [ScaleOn], [WithChangeVolumes], and [IfRevision] or
-// [IfAbsent] for the group.
+// without waiting for the rollout. It accepts [WithReason], [ScaleOn], [WithChangeVolumes], [WithAdoptData], and
+// [IfRevision] or [IfAbsent] for the group.
 func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {
 	return c.exchange[Deployment](ctx, http.MethodPost, path("groups", group, "deploy"), req, opts)
 }
 
-// PlanDeploy returns what [Client.Deploy] would change, and changes nothing. It accepts [ScaleOn] and
-// [WithChangeVolumes]. Package artifact has Describe, which makes the request's Upload of a local path.
+// PlanDeploy returns what [Client.Deploy] would change, and changes nothing. It accepts [ScaleOn], [WithChangeVolumes]
+// and [WithAdoptData]. Package artifact has Describe, which makes the request's Upload of a local path.
 func (c *Client) PlanDeploy(ctx context.Context, group string, req DeployPlanRequest, opts ...Option) (*fsm.Plan, error) {
 	return c.exchange[fsm.Plan](ctx, http.MethodPost, path("groups", group, "deploy", "plan"), req, opts)
 }

@@ -296,6 +296,10 @@ func (c *Client) RevertVolumes(ctx context.Context, group string, revision uint6
 	return c.exchange[List[Volume]](ctx, http.MethodPost, path("groups", group, "revert-volumes"), req, confirmed(revision, opts))
 }
 
+// WithAdoptData lets a new group use the durable keys, tasks and volumes that a deleted group of its name has left. Without
+// it, such a group is refused with [fsm.Conflict] and the field [fsm.AdoptDataField].
+func WithAdoptData() Option { return query("adoptData", "true") }
+
 // WithChangeVolumes lets a write or a rollback of a group drop or remount a volume. No data is deleted.
 func WithChangeVolumes() Option { return query("changeVolumes", "true") }
 

@@ -63,7 +63,7 @@ func (c CreateCopy) Apply(tx *Tx) (any, error) {
 	g, err := PutGroup{Group: Group{
 		Name: name, Template: name, MaxSize: 1, Zones: c.Group.Zones, NodeLabels: c.Group.NodeLabels, Backup: GroupBackup{Method: BackupExcluded},
 		ImageUser: c.Group.ImageUser,
-	}}.put(tx)
+	}, AdoptData: true}.put(tx) // check has refused kept volumes, and a copy has no durable keys
 	if err != nil {
 		return nil, err
 	}

@@ -239,6 +239,8 @@ type PutGroup struct {
 	Policies []Policy `json:"policies,omitempty"`
 	// ChangeVolumes allows a version that drops or remounts a volume.
 	ChangeVolumes bool `json:"changeVolumes,omitempty"`
+	// AdoptData allows a new group over the durable keys, tasks and volumes that a deleted group of its name has left.
+	AdoptData bool `json:"adoptData,omitempty"`
 }
 
 // Name implements [Command].
@@ -316,7 +318,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	if err := tx.checkCost(&g); err != nil {
 		return nil, err
 	}
-	if err := checkKeepsANode(&g, old); err != nil {
+	if err := cmp.Or(checkKeepsANode(&g, old), c.checkKeptData(tx, &g)); err != nil {
 		return nil, err
 	}
 	g.ImageUser = tx.imageUserOf(&g, old)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // A group with durable keys has two keyspaces, both with Durable set to its name. Its shard map has the group's name, and
@@ -242,6 +244,18 @@ func (tx *Tx) pauseRestoredAlarms(staged *Keyspace, isForeign bool) *Keyspace {
 	return &paused
 }
 
+const reusesDurableKeys = "uses the durable keys that keyspace %s already has"
+
+// DurableChanges reports that a group has begun to use the durable keys that were kept in an earlier state, if it has.
+func (s *State) DurableChanges(earlier *State, group string) []string {
+	if !earlier.hasDurableKeys(group) && s.hasDurableKeys(group) {
+		if data, wasKept := earlier.DurableData(group); wasKept {
+			return []string{frozen.Sprintf("group %s "+reusesDurableKeys, group, data.Name)}
+		}
+	}
+	return nil
+}
+
 // explainDurable says what a group's write or deletion means for the data of its durable keys. hadData is whether that
 // existed before, and old is nil for a new group.
 func (i *PlanItem) explainDurable(s *State, old *Group, hadData bool) {
@@ -252,7 +266,7 @@ func (i *PlanItem) explainDurable(s *State, old *Group, hadData bool) {
 	case isDurable && !hadData:
 		i.say("stores its durable keys in the new keyspace %s", data)
 	case isDurable && !wasDurable:
-		i.say("uses the durable keys that keyspace %s already has", data)
+		i.say(reusesDurableKeys, data)
 	case wasDurable && !isDurable && hadData:
 		i.say("its durable keys stay, and their alarms wait; to delete them: paceline keyspace delete %s", data)
 	}

@@ -30,7 +30,7 @@ func TestWhichDataBlocksTheRestoreOfAMember(t *testing.T) {
 		"a group that has left":          {func(c *fsmtest.Cluster, _ *fsm.State) { c.Must(outsider(second)) }, false},
 		"a deleted member's data in a group outside the set": {func(c *fsmtest.Cluster, _ *fsm.State) {
 			remove(c)
-			c.Must(outsider(second))
+			c.Must(fsm.PutGroup{Group: outsider(second).Group, AdoptData: true})
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

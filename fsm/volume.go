@@ -102,7 +102,7 @@ type VolumePreparation struct {
 }
 
 // VolumeSet is all volumes of one group. They are on one node and move together. The set outlives
-// its group, and a new group of that name gets it.
+// its group, and a new group of that name can adopt it.
 type VolumeSet struct {
 	Group string `json:"group"`
 	// Template is the group's template. Only a token that covers it can give the volumes to a new group.

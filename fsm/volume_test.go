@@ -232,8 +232,10 @@ func TestAVolumeOutlivesItsGroup(t *testing.T) {
 	c.must(fsm.RemoveGroup{Group: "db"}, dbTemplate("2"))
 	c.is(readyOnN1)
 
-	c.refuses(dbGroup(), "does not mount")
-	c.must(dbTemplate("3", dataMount), dbGroup())
+	adopting := dbGroup()
+	adopting.AdoptData = true
+	c.refuses(adopting, "does not mount")
+	c.must(dbTemplate("3", dataMount), adopting)
 	if c.data().ID != id {
 		t.Error("the new group has another volume")
 	}

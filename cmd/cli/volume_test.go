@@ -34,6 +34,8 @@ func volumes(ts *testscript.TestScript, _ bool, args []string) {
 		c.RunOnVolumes(args[1], args[1]+"-1", args[2])
 	case "stop":
 		c.StopVolumeUsers(group)
+	case "stop-member": // GROUP
+		c.StopVolumeUsers(args[1])
 	case "restore": // ID NODE
 		c.Must(fsm.CommitBackup{Backup: "b", Loads: []fsm.PlannedLoad{{Group: group, Replaces: c.State().AttachedVolumes(group).DataID()}}})
 		c.RunOnVolumes(group, args[1], args[2])

@@ -305,9 +305,9 @@ func (p *Program) load(ctx context.Context, isSaved bool) error {
 		return err
 	}
 
-	// A save also brings back a group that was deleted or changed through the API.
+	// A save also brings back a group that was deleted or changed through the API. A program keeps its data.
 	if isSaved || !reflect.DeepEqual(resources, p.applied) {
-		if _, err := p.cluster.Client.Apply(ctx, client.ApplyRequest{Items: resources}); err != nil {
+		if _, err := p.cluster.Client.Apply(ctx, client.ApplyRequest{Items: resources, AdoptData: true}); err != nil {
 			return err
 		}
 		p.applied = resources

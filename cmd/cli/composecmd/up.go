@@ -36,6 +36,7 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&f.selection.NoDeps, "no-deps", false, "leave out the services that the named ones depend on")
 	flags.StringVar(&f.pull, "pull", "missing", "`policy` for image tags: always resolves them again, and missing keeps their digests")
 	flags.BoolVar(&f.apply.RemoveOrphans, "remove-orphans", false, "delete the services that have left the files, and keep their volumes; only without SERVICE")
+	flags.BoolVar(&f.apply.AdoptData, "adopt-data", false, groupflags.AdoptDataHelp+"; the project's own data needs no flag")
 	flags.StringVar(&f.apply.Plan, "plan", "", "apply only the plan with this `hash`, which a change that needs a review prints")
 	command.CompleteWords(cmd, "pull", "always", "missing")
 

@@ -92,7 +92,7 @@ func Command(env *command.Env) *cobra.Command {
 			}
 			groupflags.NotePushedMetric(env.Out, cmd, d.name)
 			spec.WarnOfCommands(env.Out, fsm.KindTemplate, d.name, d.template)
-			opts := slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd))
+			opts := slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd), groupflags.AdoptData(cmd))
 			if d.isDryRun {
 				return d.plan(ctx, opts)
 			}
@@ -119,7 +119,7 @@ func Command(env *command.Env) *cobra.Command {
 Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
 in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
 asks before it removes a host, HTTPS, a variable or a secret. It never uploads .env. Of the flags below, it accepts
-only --dry-run, --plan, --detach, --wait-watch, --https-wait and --change-volumes.
+only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
 
 With GROUP, the settings come from the flags, and paceline.yaml is ignored.
 PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is
@@ -144,6 +144,7 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	build.add(cmd)
 	groupflags.Fields(cmd, &groupFields)
+	groupflags.AdoptDataFlag(cmd)
 	reason, detach = follow.ReasonFlag(cmd), follow.DetachFlag(cmd)
 	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything in the cluster; unlike plan, it runs a folder's build, and exits with 0 if there are changes")
 	cmd.Flags().String("plan", "", "for a folder, deploy only the plan with this `hash`, and ask nothing; exit with code 5 if the changes would differ")

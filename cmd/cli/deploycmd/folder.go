@@ -22,7 +22,7 @@ import (
 const devDriver = "dev"
 
 // folderFlags are the command's own flags that set nothing in a template or a group, and so apply to a folder too.
-var folderFlags = []string{"change-volumes", "detach", "dry-run", "https-wait", "plan", "wait-watch"}
+var folderFlags = []string{"adopt-data", "change-volumes", "detach", "dry-run", "https-wait", "plan", "wait-watch"}
 
 // folderOf returns the folder that the arguments name; "" if they name a group.
 func folderOf(args []string) string {
@@ -130,6 +130,7 @@ func folderOptions(cmd *cobra.Command) (o filecmd.FolderOptions) {
 	o.IsDryRun, _ = flags.GetBool("dry-run")
 	o.WaitsForWatch, _ = flags.GetBool("wait-watch")
 	o.ChangeVolumes, _ = flags.GetBool("change-volumes")
+	o.AdoptData, _ = flags.GetBool("adopt-data")
 	o.Detach, _ = flags.GetBool("detach")
 	return o
 }

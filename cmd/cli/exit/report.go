@@ -124,6 +124,10 @@ type FlagNames map[string]string
 // caused an error: any such flag if there is a file, and otherwise those named --no-*.
 func FlagsOf(c *cobra.Command) FlagNames {
 	names := FlagNames{}
+	if c.Flags().Lookup("adopt-data") != nil { // no file can set its field
+		names[fsm.AdoptDataField] = "--adopt-data"
+	}
+
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		onlyRemoves := strings.HasPrefix(f.Name, "no-") // such as --no-service
 		if !f.Changed && (onlyRemoves || c.Flags().Changed("file")) {

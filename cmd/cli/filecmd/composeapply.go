@@ -39,10 +39,10 @@ func CheckComposeName(project *compose.Project, groups map[string]*fsm.Group) er
 
 // ComposeApply is `apply --wait` as `compose up` and `compose run` use it.
 type ComposeApply struct {
-	// Pull, ChangeVolumes and Plan are the flags of apply.
-	Pull, ChangeVolumes bool
-	Plan                string
-	Wait                time.Duration
+	// Pull, ChangeVolumes, AdoptData and Plan are the flags of apply.
+	Pull, ChangeVolumes, AdoptData bool
+	Plan                           string
+	Wait                           time.Duration
 	// RemoveOrphans deletes the services that have left the files. Unlike --prune, it needs no reviewed plan.
 	RemoveOrphans bool
 	// IsQuiet omits the unchanged resources and, unless a group is created, the notes, and leaves standard output to another command.
@@ -77,7 +77,7 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 		out = out.OnStderr()
 	}
 
-	req, err := f.composeRequest(ctx, out, c, project, client.ApplyRequest{Prune: a.RemoveOrphans, ChangeVolumes: a.ChangeVolumes})
+	req, err := f.composeRequest(ctx, out, c, project, client.ApplyRequest{Prune: a.RemoveOrphans, ChangeVolumes: a.ChangeVolumes, AdoptData: a.AdoptData})
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,12 @@ func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) 
 
 	probe := p.request
 	probe.ChangeVolumes = true // a deleted group may have left the very volume that is yet to be found
-	if plan, err := c.Plan(ctx, probe); err == nil {
+	plan, err := c.Plan(ctx, probe)
+	if isKeptDataError(err) {
+		probe.AdoptData = true
+		plan, err = c.Plan(ctx, probe)
+	}
+	if err == nil {
 		planned = plan.Items
 	}
 

@@ -58,8 +58,8 @@ func (d *Folder) Items(kind string) []Item {
 
 // FolderOptions are the flags of `paceline deploy` that apply to a folder.
 type FolderOptions struct {
-	Plan                                           string
-	IsDryRun, Detach, WaitsForWatch, ChangeVolumes bool
+	Plan                                                      string
+	IsDryRun, Detach, WaitsForWatch, ChangeVolumes, AdoptData bool
 	// BeforeWait is called once the plan is applied.
 	BeforeWait func(context.Context, []fsm.PlanItem) error
 }
@@ -78,7 +78,7 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 	}
 
 	d.noteEnvFile(env.Out)
-	req, err := f.fleetRequest(ctx, env, c, client.ApplyRequest{Plan: o.Plan, ChangeVolumes: o.ChangeVolumes})
+	req, err := f.fleetRequest(ctx, env, c, client.ApplyRequest{Plan: o.Plan, ChangeVolumes: o.ChangeVolumes, AdoptData: o.AdoptData})
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (d *Folder) noteEnvFile(out *output.Printer) {
 
 func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags) error {
 	req.Plan = ""
-	plan, err := f.plan(ctx, c, req)
+	plan, err := f.plan(ctx, c, &req)
 	if err != nil {
 		return err
 	}

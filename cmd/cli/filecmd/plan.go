@@ -2,6 +2,7 @@ package filecmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -27,6 +28,7 @@ const pruneAll = "all"
 type fileFlags struct {
 	files, prune  []string
 	changeVolumes bool
+	adoptData     bool
 	reshard       bool
 	pull          bool
 	mayBuild      bool
@@ -60,6 +62,7 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
 	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, groupflags.ChangeVolumesHelp)
+	cmd.Flags().BoolVar(&f.adoptData, "adopt-data", false, groupflags.AdoptDataHelp)
 	cmd.Flags().BoolVar(&f.reshard, "reshard", false, "allow keyspaces to get other shards, splits or directory entries, which moves their keys")
 	_ = cmd.Flags().SetAnnotation("reshard", exit.FieldsAnnotation, []string{"reshard"})
 	cmd.Flags().BoolVar(&f.mayBuild, "build", false, "run the build commands of the templates on this machine; without it, files that have one are refused")
@@ -100,6 +103,7 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 		}
 	}
 	req.ChangeVolumes = f.changeVolumes
+	req.AdoptData = f.adoptData
 	req.Reshard = f.reshard
 
 	if compose.IsFile(f.files[0]) {
@@ -144,13 +148,24 @@ func (f *fileFlags) fleetRequest(ctx context.Context, env *command.Env, c *clien
 	return req, nil
 }
 
-// plan asks a node for the plan of the request, and checks the blank fields of the files against it.
-func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
-	plan, err := f.redacted(c.Plan(ctx, req, opts...))
+// plan asks a node for the plan of the request, and checks the blank fields of the files against it. If a Compose project
+// finds its own kept data, plan makes the request adopt it.
+func (f *fileFlags) plan(ctx context.Context, c *client.Client, req *client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
+	plan, err := f.redacted(c.Plan(ctx, *req, opts...))
+	if f.isCompose() && f.project.result.OwnsKeptData && isKeptDataError(err) {
+		req.AdoptData = true // only when needed, because a node of an earlier release refuses the field
+		plan, err = f.redacted(c.Plan(ctx, *req, opts...))
+	}
 	if err != nil {
 		return nil, err
 	}
 	return plan, f.fleet.checkBlanks(plan)
+}
+
+// isKeptDataError reports whether a group was refused because a deleted one has left data.
+func isKeptDataError(err error) bool {
+	problem, isProblem := errors.AsType[*client.Problem](err)
+	return isProblem && slices.ContainsFunc(problem.Errors, func(e fsm.FieldError) bool { return e.Field == fsm.AdoptDataField })
 }
 
 // redacted passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.
@@ -172,7 +187,7 @@ func PlanCommand(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan, err := f.plan(ctx, c, req)
+			plan, err := f.plan(ctx, c, &req)
 			if err != nil {
 				return f.fleet.locate(cmd, err)
 			}

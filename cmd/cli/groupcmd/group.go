@@ -62,7 +62,7 @@ func Command(env *command.Env) *cobra.Command {
 	}
 	r.Options = func(cmd *cobra.Command, name string) []client.Option {
 		groupflags.NotePushedMetric(env.Out, cmd, name)
-		return slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd))
+		return slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd), groupflags.AdoptData(cmd))
 	}
 	r.FlagGroups = spec.DeployFlagGroups
 	r.Preset = groupflags.ResolveNew
@@ -83,6 +83,9 @@ func groupFields(cmd *cobra.Command) *spec.Fields {
 	f.Integer(cmd, "desired", "desired", "desired number of instances")
 	f.Pairs(cmd, "label", "labels", "label to set")
 	groupflags.Fields(cmd, f)
+	if cmd.Name() == "create" {
+		groupflags.AdoptDataFlag(cmd)
+	}
 	return f
 }
 

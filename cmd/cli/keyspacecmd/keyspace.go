@@ -427,6 +427,6 @@ var keyspaceFlagGroups = []command.FlagGroup{
 func NoteKeptDurableKeys(ctx context.Context, out *output.Printer, c *client.Client, group string) {
 	k, err := c.GetKeyspace(ctx, fsm.DurableDataName(group))
 	if err == nil && k.Durable == group {
-		out.Notef("note: the durable keys of group %s are kept, and a new group of that name gets them; to delete them: paceline keyspace delete %s", group, k.Name)
+		out.Notef("note: the durable keys of group %s are kept, and a new group of that name can adopt them; to delete them: paceline keyspace delete %s", group, k.Name)
 	}
 }

@@ -281,7 +281,7 @@ func NoteKeptVolumes(ctx context.Context, out *output.Printer, c *client.Client,
 		case v.CopyOf != nil:
 			out.Notef("note: volume %s is a copy from a backup, and is deleted with its group", v.Title())
 		case v.ID != "":
-			out.Notef("note: volume %s is kept, and a new group %s can mount it again; to delete its data: paceline volume delete %[1]s", v.Title(), group)
+			out.Notef("note: volume %s is kept, and a new group %s can use it with --adopt-data; to delete its data: paceline volume delete %[1]s", v.Title(), group)
 		}
 	}
 }

@@ -48,6 +48,10 @@ func (q Query) Since() time.Time {
 	return time.UnixMilli(q.Number64(SinceParam.Name))
 }
 
+// AdoptDataParam lets a write create a group over the data of a deleted one.
+var AdoptDataParam = Param{Name: "adoptData", Kind: "boolean",
+	Doc: "Let a new group use the durable keys, tasks and volumes that a deleted group of its name has left, as --adopt-data does."}
+
 // ChangeVolumesParam lets a write drop or remount a volume.
 var ChangeVolumesParam = Param{Name: "changeVolumes", Kind: "boolean",
 	Doc: "Allow a version that drops or remounts a volume, as --change-volumes does. No data is deleted."}

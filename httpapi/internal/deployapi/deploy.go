@@ -19,11 +19,11 @@ func (h *Handlers) Routes() []*api.Route {
 		{ID: "deploy-group", Method: http.MethodPost, Path: "/v1/groups/{group}/deploy", Tag: "rollouts",
 			Summary: "Update or create a group and its template atomically, and start the rollout",
 			Access:  api.Deployer, Write: true, Conditional: true, Body: client.DeployRequest{}, Answer: client.Deployment{}, ETag: api.ETagOfRow, Handle: h.deployGroup,
-			Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam}},
+			Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
 		{ID: "plan-deploy", Method: http.MethodPost, Path: "/v1/groups/{group}/deploy/plan", Tag: "rollouts",
 			Summary: "Show what a deploy would change",
 			Access:  api.Deployer, Body: client.DeployPlanRequest{}, Answer: fsm.Plan{}, Handle: h.planDeploy,
-			Query: []api.Param{api.ScaleOnParam, api.ChangeVolumesParam}},
+			Query: []api.Param{api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
 	}
 }
 
@@ -80,7 +80,7 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 	if done, ok := res.Value.(*fsm.Deployed); ok {
 		after := c.Cluster().State()
 		t, _ := after.TemplateAt(done.Group.Template, done.Group.Version) // nil if it is gone
-		d.notes = slices.Concat(d.notes, after.VolumeChanges(s, done.Group.Name), groupNotes(s, done.Group, t))
+		d.notes = slices.Concat(d.notes, after.VolumeChanges(s, done.Group.Name), after.DurableChanges(s, done.Group.Name), groupNotes(s, done.Group, t))
 		return false, h.replyDeployed(c, d, done, res)
 	}
 	s = c.Cluster().State() // a copy of this request was faster

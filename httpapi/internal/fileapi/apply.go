@@ -250,6 +250,7 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 	}
 	for k := range b.Command.Groups {
 		b.Command.Groups[k].ChangeVolumes = req.ChangeVolumes
+		b.Command.Groups[k].AdoptData = req.AdoptData
 	}
 	return h.deps.CheckBatchFits(&b.Batch, c)
 }

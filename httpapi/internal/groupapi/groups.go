@@ -35,7 +35,7 @@ func (h *Handlers) groupRoutes() []*api.Route {
 		{ID: "get-group", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a group",
 			Access: api.Viewer, Read: true, Answer: fsm.Group{}, ETag: api.ETagOfRow, Handle: getGroup},
 		{ID: "put-group", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create or replace a group",
-			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Put, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam}},
+			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Put, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
 		{ID: "patch-group", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a group (JSON merge patch)",
 			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Media: api.MergePatch, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Patch, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam}},
 		{ID: "delete-group", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Drain a group's instances, then delete it",
@@ -99,7 +99,10 @@ func (h *Handlers) newGroupResource() api.Resource[fsm.Group] {
 			}
 			set, setErr := defaultSet(c)
 			return func(revision *uint64) fsm.Command {
-				return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.Query.Get("reason"), Policies: set, ChangeVolumes: c.Query.Flag(api.ChangeVolumesParam.Name)}
+				return fsm.PutGroup{
+					Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.Query.Get("reason"), Policies: set,
+					ChangeVolumes: c.Query.Flag(api.ChangeVolumesParam.Name), AdoptData: c.Query.Flag(api.AdoptDataParam.Name),
+				}
 			}, api.SameName("group", "name", name, sent, cmp.Or(err, setErr))
 		},
 		Keep: func(row, patch map[string]any) {

@@ -32,7 +32,7 @@ func (w *World) deployWithVolume(args ...string) fsm.Command {
 		Stop:    &fsm.Stop{Timeout: fsm.Duration(2 * time.Second)},
 		Volumes: []fsm.VolumeMount{{Name: volumeName}},
 	}
-	return fsm.Deploy{Template: &fsm.PutTemplate{Template: t}, Group: fsm.PutGroup{Group: groupWithVolume()}}
+	return fsm.Deploy{Template: &fsm.PutTemplate{Template: t}, Group: fsm.PutGroup{Group: groupWithVolume(), AdoptData: true}}
 }
 
 // requestForVolume proposes a user's command. Many are refused, as for a node that is down.

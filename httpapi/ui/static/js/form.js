@@ -39,6 +39,7 @@ import { sentence } from './words.js'
  * @property {(form: Form) => string | boolean} [blocked] why nothing can be sent yet, as for act; by default, that an edit changes nothing
  * @property {(form: Form) => object} request as for act; its secret, which no command shows, is sent in place of a body
  * @property {(form: Form) => Promise<unknown>} [check] throws before each attempt, if something has changed that the condition does not cover
+ * @property {(error: any, draft: Draft) => void} [refused] is called after a 409 or 412, and may change the draft to offer a way on
  * @property {boolean} [isKeyless] the route refuses an Idempotency-Key, so only the condition keeps it from acting twice
  * @property {(answer: any) => unknown} [shows]
  * @property {(answer: any) => void} [done]
@@ -121,8 +122,9 @@ function begin(spec) {
     return spec.blocked ? spec.blocked(now()) : Boolean(base) && now().changed.length === 0 && 'No changes yet.'
   }
 
-  const conflict = async (/** @type {{ status: number }} */ { status }) => {
-    if (!spec.load) return status === 412 && h('p', null, 'Your input is kept.')
+  const conflict = async (/** @type {{ status: number }} */ error) => {
+    spec.refused?.(error, draft)
+    if (!spec.load) return error.status === 412 && h('p', null, 'Your input is kept.')
 
     const old = base
     const failure = await spec.load(STRONG).then(moveOnto, err => sentence(err.message))

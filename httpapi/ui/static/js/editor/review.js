@@ -1,5 +1,6 @@
 // The editor's sheet: the plan of a text, and the apply of exactly that plan. It never prunes, deletes or reshards.
 import { act } from '../act.js'
+import { ADOPT_LABEL, findsKeptData } from '../adopt.js'
 import { compare, differences } from '../difference.js'
 import { h } from '../dom.js'
 import { hint } from '../hint.js'
@@ -42,10 +43,11 @@ export const find = (list, ref) => list.find(item => item.kind === ref.kind && i
  * before it shows in the export, and one after it makes the hash stale.
  * @param {string} text
  * @param {Description[]} loaded
+ * @param {{ adoptData?: boolean }} choices
  */
-async function review(text, loaded) {
+async function review(text, loaded, choices) {
   /** @type {{ hash?: string, items?: PlanItem[] }} */
-  const plan = await send('POST', '/v1/plan', { items: [], text }, levelHeader())
+  const plan = await send('POST', '/v1/plan', { items: [], text, ...choices }, levelHeader())
   const current = await exported()
 
   /** @type {Item[]} */
@@ -118,10 +120,12 @@ function begin({ text, loaded }, onPlanned, onApplied) {
   let plan = null
   /** @type {Problem | null} */
   let problem = null
+  /** @type {{ adoptData?: boolean }} */
+  const choices = {}
 
   const makePlan = async () => {
     problem = null
-    plan = await review(text, loaded).catch(err => {
+    plan = await review(text, loaded, choices).catch(err => {
       problem = err
       return null
     })
@@ -129,8 +133,14 @@ function begin({ text, loaded }, onPlanned, onApplied) {
     draw()
   }
 
+  const adopt = () => {
+    choices.adoptData = true
+    makePlan()
+    draw()
+  }
+
   const says = () => {
-    if (problem) return mistake(problem, text)
+    if (problem) return [mistake(problem, text), findsKeptData(problem) && h('button', { key: 'adopt', type: 'button', class: 'act', onclick: adopt }, ADOPT_LABEL)]
     if (!plan) return h('p', { class: 'wait' }, 'Loading…')
     return h('ul', { class: 'plan', tabindex: 0, 'aria-label': 'Plan' }, plan.items.map(planItem))
   }
@@ -144,7 +154,8 @@ function begin({ text, loaded }, onPlanned, onApplied) {
 
   const request = () => ({
     method: 'POST', path: '/v1/apply?' + new URLSearchParams({ reason: 'applied from the web UI' }), headers: levelHeader(),
-    body: { items: [], text, plan: plan?.hash }, piped: text, cli: ['apply', '-f', '-', '--plan', plan?.hash],
+    body: { items: [], text, plan: plan?.hash, ...choices }, piped: text,
+    cli: ['apply', '-f', '-', '--plan', plan?.hash, ...choices.adoptData ? ['--adopt-data'] : []],
   })
 
   const conflict = async () => {

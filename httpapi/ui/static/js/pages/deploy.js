@@ -1,4 +1,5 @@
 // Deploys a container image as a new group. A group that exists gets another image on its own page.
+import { ADOPT_LABEL, findsKeptData } from '../adopt.js'
 import { h } from '../dom.js'
 import { NAME, STRONG, flagsOf, form, nameOr, overtaken, patchOf } from '../form.js'
 import { CONTAINER_PORT, IMAGE, RESOURCES, registrySecret } from '../group/edit.js'
@@ -59,6 +60,7 @@ const fieldsOf = draft => [
   { name: 'minSize', label: 'Instances', input: { type: 'number', min: 0, required: true } },
   { name: 'volume', label: 'Keep the data at this path', input: { placeholder: 'no volume', pattern: '/[^:]*', title: 'An absolute path in the container' } },
   ...hasTemplate(draft.name) ? [reuse(draft.name)] : [],
+  ...draft.refused && draft.refused === draft.name ? [adopt(draft.name)] : [],
   ...variableFields(draft),
   { name: 'healthCheck.path', flag: 'check-http', label: 'Path of the HTTP health check', input: { placeholder: 'none' }, rare: true },
   registrySecret(draft.registrySecret),
@@ -86,6 +88,8 @@ function requestOf({ draft, filled, changed, condition }) {
   const variables = variableChange(draft, changed)
   const { service, flags } = serviceOf(draft)
   const minSize = Number(draft.minSize)
+  const adopts = filled.some(f => f.name === adopt(draft.name).name)
+  const query = new URLSearchParams({ reason: 'deployed from the web UI', ...adopts && { adoptData: 'true' } })
 
   /** @type {Record<string, any>} */
   const template = { ...patchOf(draft, ofTemplate), ...variables.patch }
@@ -93,9 +97,10 @@ function requestOf({ draft, filled, changed, condition }) {
   if (draft.volume) template.volumes = [{ name: 'data', path: draft.volume }]
 
   return {
-    method: 'POST', path: `/v1/groups/${name}/deploy?${new URLSearchParams({ reason: 'deployed from the web UI' })}`, headers: condition,
+    method: 'POST', path: `/v1/groups/${name}/deploy?${query}`, headers: condition,
     body: { template, group: { minSize, service } },
-    cli: ['deploy', name, ...flagsOf(draft, ofTemplate), '--min', minSize, ...flags, ...draft.volume ? ['--volume', 'data:' + draft.volume] : [], ...variables.flags ?? []],
+    cli: ['deploy', name, ...flagsOf(draft, ofTemplate), '--min', minSize, ...flags, ...draft.volume ? ['--volume', 'data:' + draft.volume] : [], ...variables.flags ?? [],
+      ...adopts ? ['--adopt-data'] : []],
   }
 }
 
@@ -110,6 +115,9 @@ const reuse = name => ({
   name: 'reuse.' + name, style: 'wide', input: { type: 'checkbox', required: true },
   label: `Keep the other settings of the existing template ${name}, with its variables, secrets and volumes`,
 })
+
+/** @param {string} name */
+const adopt = name => ({ name: 'adopt.' + name, style: 'wide', input: { type: 'checkbox' }, label: ADOPT_LABEL })
 
 /**
  * If-None-Match covers only the group, and a deploy builds on a template of the same name.
@@ -152,6 +160,7 @@ export function deployImage() {
     says: notes,
     blocked: ({ draft }) => exists(draft.name), // its command would not create a group, but change this one
     request: requestOf,
+    refused: (error, draft) => { if (findsKeptData(error)) draft.refused = draft.name },
     done: openGroup,
   })
 }
