@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
@@ -22,6 +23,7 @@ func (s *Store) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.repeat(ctx, passEvery, s.report) })
 	wg.Go(func() { s.repeat(ctx, passEvery, s.prefetch) })
+	wg.Go(func() { s.repeat(ctx, passEvery, s.redate) })
 	wg.Go(func() { s.repeat(ctx, 5*passEvery, s.scrub) })
 	s.repeat(ctx, sweepEvery, s.collect)
 	wg.Wait()
@@ -91,6 +93,23 @@ func (s *Store) prefetch(ctx context.Context, state *fsm.State) (failed error) {
 	for digest := range s.expected(state) {
 		if _, err := os.Stat(s.tree(digest)); err != nil {
 			_, err = s.Dir(ctx, digest)
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+// redate raises the dates of trees in which instances may keep running, as when a canary is aborted.
+// It lowers none, so an old state changes nothing.
+func (s *Store) redate(ctx context.Context, state *fsm.State) (failed error) {
+	if !s.cfg.Allow || state.Artifacts.Len() == 0 {
+		return nil
+	}
+
+	for _, name := range names(s.cfg.Unpacked) {
+		digest := fsm.DigestPrefix + name
+		if a, exists := state.Artifacts.Get(digest); exists && a.DatedAt.After(filetree.ModTime(s.tree(digest))) {
+			_, err := s.Dir(ctx, digest)
 			failed = errors.Join(failed, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/durable"
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
@@ -211,23 +212,46 @@ func (s *Store) Dir(ctx context.Context, digest string) (string, error) {
 	defer cancel()
 	dir := s.tree(digest)
 	return dir, s.locked(ctx, digest, func(e *entry) error {
+		date := s.dateOf(digest) // it may have risen during the wait for the lock
 		stamp, err := stampTree(ctx, dir)
-		if err == nil && stamp == e.stamp {
+		isUnchanged := err == nil && stamp == e.stamp
+		if isUnchanged && (date.IsZero() || filetree.ModTime(dir).Equal(date)) {
 			return nil
 		}
 
-		tree, err := hashTree(ctx, dir)
-		if shortage.Is(err) {
-			return err
-		}
-		if err != nil || tree != a.Tree {
-			if err := s.install(ctx, a); err != nil {
+		if !isUnchanged {
+			if err := s.verifyTree(ctx, a); err != nil {
 				return err
 			}
 		}
-		e.stamp, err = stampTree(ctx, dir)
+		if !date.IsZero() { // also an earlier one, or a late unpacking would overtake the next version
+			if err := filetree.SetModTime(ctx, dir, date); err != nil {
+				return err
+			}
+		}
+
+		e.stamp, err = stampTree(ctx, dir) // last, because dating changes the change times
 		return err
 	})
+}
+
+// dateOf returns the modification time that an artifact's files must have; zero if any will do.
+func (s *Store) dateOf(digest string) time.Time {
+	if a, exists := s.cfg.Cluster.State().Artifacts.Get(digest); exists {
+		return a.DatedAt
+	}
+	return time.Time{}
+}
+
+// verifyTree installs an artifact, unless its tree has the right content.
+func (s *Store) verifyTree(ctx context.Context, a *fsm.Artifact) error {
+	switch tree, err := hashTree(ctx, s.tree(a.Digest)); {
+	case shortage.Is(err):
+		return err
+	case err != nil || tree != a.Tree:
+		return s.install(ctx, a)
+	}
+	return nil
 }
 
 // install unpacks an artifact in place of whatever its tree has.

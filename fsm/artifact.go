@@ -34,6 +34,8 @@ type Artifact struct {
 	// UploadedBy identifies who first uploaded the artifact.
 	UploadedBy string    `json:"uploadedBy,omitempty"`
 	CreatedAt  time.Time `json:"createdAt"`
+	// DatedAt is the modification time of the unpacked files on every node. It rises whenever a group turns or returns to the artifact.
+	DatedAt time.Time `json:"datedAt,omitzero"`
 	// UnusedSince is set while no template version references the artifact, which is deleted a day later.
 	UnusedSince time.Time `json:"unusedSince,omitzero"`
 	Revision    uint64    `json:"revision"`
@@ -212,6 +214,7 @@ func (c PutArtifact) Apply(tx *Tx) (any, error) {
 	switch {
 	case exists && c.Sent: // the bytes know better than an old row
 		a.Name, a.Nodes, a.Senders, a.UploadedBy, a.CreatedAt, a.UnusedSince = old.Name, old.Nodes, old.Senders, old.UploadedBy, old.CreatedAt, old.UnusedSince
+		a.DatedAt = old.DatedAt
 	case exists:
 		a = *old
 	case !c.Sent || !ValidDigest(a.Digest):

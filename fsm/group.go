@@ -375,6 +375,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 	if old == nil {
 		tx.created = true
 		tx.record(g.Name, Activity{Type: ActivityCreated, To: g.Desired, Cause: "the group was created"})
+		tx.dateArtifacts(tx.State, Release{}, g.Release())
 		return tx.put(&tx.State.Groups, g)
 	}
 	g.CreatedAt, g.LastScaledAt, g.WokenAt = old.CreatedAt, old.LastScaledAt, old.WokenAt
@@ -394,6 +395,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 		tx.addOutsideChange(old, g.Desired, "the group was changed")
 	}
 	tx.recordBackupMethod(old, g)
+	tx.dateArtifacts(tx.State, old.Release(), g.Release())
 	row := tx.put(&tx.State.Groups, g)
 	tx.dropUnusedVersions(old.Template)
 	tx.dropMaintenance(row)

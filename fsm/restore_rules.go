@@ -48,6 +48,7 @@ func (tx *Tx) mergeRestored(live *State) {
 	for _, r := range rules {
 		r.merge(tx, live)
 	}
+	tx.dateRestoredArtifacts(live)
 }
 
 // quietForeignState follows the restore of another cluster's state. A kind goes before those that it needs.

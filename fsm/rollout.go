@@ -356,6 +356,8 @@ func errNoWayBack(group string) error {
 
 // moveRollout stores a rollout in a state that checkStep allows.
 func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout {
+	tx.dateRolloutEnd(r, to)
+
 	watch := r.Watch
 	if to == RolloutSucceeded {
 		watch = tx.firstWatch(r, outcome)

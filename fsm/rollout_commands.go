@@ -270,6 +270,7 @@ func (s *State) CheckNewestRollout(group string, id int) error {
 // giveRelease stores a group with another release.
 func (tx *Tx) giveRelease(g *Group, r Release) {
 	if g.Release() != r {
+		tx.dateArtifacts(tx.State, g.Release(), r)
 		tx.edit(&tx.State.Groups, g, func(g *Group) { g.setRelease(r); g.UpdatedAt = tx.Meta.Time })
 	}
 }

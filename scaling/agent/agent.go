@@ -274,7 +274,7 @@ func (a *Agent) apply(ctx context.Context, changes fsm.ChangeSet) (again bool) {
 	}
 	for _, c := range changes.Changes {
 		switch {
-		case c.Table == fsm.TableNodes && c.Key == a.cfg.Node:
+		case c.Table == fsm.TableNodes && c.Key == a.cfg.Node, isRedated(c):
 			again = true
 		case c.Table == fsm.TableInstances && a.concerns(c) && a.trusted(s):
 			a.tell(ctx, s, c.Key, a.rowOf(s, c.Key))

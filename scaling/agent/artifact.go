@@ -68,6 +68,33 @@ func (a *Agent) artifactDir(ctx context.Context, digest string) (string, error) 
 	return a.cfg.Artifacts.Dir(ctx, digest)
 }
 
+// isRedated reports whether a change gives an artifact's files another date.
+func isRedated(c fsm.Change) bool {
+	if c.Table != fsm.TableArtifacts {
+		return false
+	}
+
+	old, _ := c.Old().(*fsm.Artifact)
+	next, _ := c.New().(*fsm.Artifact)
+	return old != nil && next != nil && !next.DatedAt.Equal(old.DatedAt)
+}
+
+// dateFiles passes the date of the instance's artifact to a driver that may have copied it. A failure ends no instance.
+func (w *worker) dateFiles(ctx context.Context) {
+	dater, canDate := w.driver.(driver.FileDater)
+	if !canDate {
+		return
+	}
+
+	a, exists := w.agent.cfg.Cluster.State().Artifacts.Get(w.template().Artifact)
+	if !exists || a.DatedAt.IsZero() {
+		return
+	}
+	if err := dater.DateFiles(ctx, w.id, a.DatedAt); err != nil && ctx.Err() == nil {
+		w.agent.log.Warn("cannot date an instance's files, so browsers may keep those of another version", "instance", w.id, "err", err)
+	}
+}
+
 // whileWanted cancels a step when the instance is given up. A step that succeeds anyway counts, so that its container is stopped.
 func (w *worker) whileWanted[T any](ctx context.Context, step func(context.Context) (T, error)) (result T, err error) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -314,6 +314,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 // nothing is checked.
 func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.Status) (ending, string) {
 	reason := newReasonUpdates(c, w.rowOrEmpty())
+	w.dateFiles(ctx)
 	for {
 		select {
 		case <-ctx.Done():
@@ -326,6 +327,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			if !w.wanted() {
 				return released, ""
 			}
+			w.dateFiles(ctx)
 		case e := <-c.edges:
 			e = w.withWaiver(e)
 			w.reportPortsBefore(ctx, e)

@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 	"net/netip"
+	"time"
 )
 
 // Only some drivers have these abilities, so the agent finds them by type assertion.
@@ -11,6 +12,12 @@ import (
 type ExitConfirmer interface {
 	// ConfirmExit returns an error unless it is sure of that. The kind Unavailable blames the node.
 	ConfirmExit(ctx context.Context, id string) error
+}
+
+// FileDater is a driver that may give an instance its own copy of an artifact.
+type FileDater interface {
+	// DateFiles raises the modification time of the files in that copy, if there is one.
+	DateFiles(ctx context.Context, id string, modified time.Time) error
 }
 
 // PortLister is a driver that knows on which TCP ports an instance listens.

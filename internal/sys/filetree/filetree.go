@@ -1,4 +1,4 @@
-// Package filetree removes directories that other programs have filled.
+// Package filetree removes and dates directories that other programs have filled.
 package filetree
 
 import (

@@ -3,12 +3,22 @@
 package process
 
 import (
+	"context"
 	"crypto/rand"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
+
+var _ driver.FileDater = (*Driver)(nil)
+
+// copyPrefix begins the name of an instance's own copy of its artifact.
+const copyPrefix = "artifact-"
 
 // resolve returns the file to execute for a command, if the sandbox permits it.
 func (d *Driver) resolve(artifact, command string) (string, error) {
@@ -22,11 +32,34 @@ func (d *Driver) reachable(artifact, home string) (string, error) {
 	if artifact == "" || d.homes == d.cfg.Dir {
 		return artifact, nil
 	}
-	dir := filepath.Join(filepath.Dir(home), "artifact-"+rand.Text())
+	dir := filepath.Join(filepath.Dir(home), copyPrefix+rand.Text())
 	if err := os.CopyFS(dir, os.DirFS(artifact)); err != nil {
 		return "", err
 	}
-	return dir, fs.WalkDir(os.DirFS(artifact), ".", func(name string, e fs.DirEntry, err error) error {
+	if err := copyModes(artifact, dir); err != nil {
+		return "", err
+	}
+	return dir, filetree.SetModTime(context.Background(), dir, filetree.ModTime(artifact))
+}
+
+// DateFiles implements [driver.FileDater]. The shared tree of an artifact is its store's to date.
+func (d *Driver) DateFiles(ctx context.Context, id string, modified time.Time) error {
+	i, err := d.get(id)
+	if err != nil {
+		return err
+	}
+
+	dir := i.record().Artifact
+	isCopy := strings.HasPrefix(filepath.Base(dir), copyPrefix)
+	if !isCopy || !filetree.ModTime(dir).Before(modified) {
+		return nil
+	}
+	return filetree.SetModTime(ctx, dir, modified)
+}
+
+// copyModes gives the files of a copy the permissions of their originals.
+func copyModes(artifact, dir string) error {
+	return fs.WalkDir(os.DirFS(artifact), ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.Type() == fs.ModeSymlink {
 			return err
 		}

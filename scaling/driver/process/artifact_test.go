@@ -4,11 +4,14 @@ package process_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -50,12 +53,21 @@ func TestInstanceRunsInItsArtifact(t *testing.T) {
 			}
 		}
 		s.Command = "run"
-		n.run(t, s)
+		date := time.Date(2030, 1, 31, 12, 0, 0, 0, time.UTC)
+		must(t, filetree.SetModTime(t.Context(), s.ArtifactDir, date))
+		conf := fmt.Sprintf("/proc/%d/cwd/conf", n.run(t, s).PID)
 		if out := n.output(t, "web", "done"); !strings.Contains(out, "uid 65534 reads blue blue") || strings.Contains(out, "BREACH") {
 			t.Errorf("behind %v the instance says:\n%s", mode, out)
 		}
 		if err := n.Exec(t.Context(), "web", []string{"run", "check"}); err != nil {
 			t.Error(err)
+		}
+
+		atLaunch := filetree.ModTime(conf)
+		must(t, n.DateFiles(t.Context(), "web", date.Add(time.Hour)))
+		isRaised, hasCopy := filetree.ModTime(conf).After(date), mode == 0o700
+		if !atLaunch.Equal(date) || isRaised != hasCopy {
+			t.Errorf("behind %v a file had the date %v, and has %v", mode, atLaunch, filetree.ModTime(conf))
 		}
 	}
 }
