@@ -186,7 +186,8 @@ func linkTarget(name, target string) (string, error) {
 func linkRemedy(name string) string {
 	switch {
 	case strings.Contains("/"+name, "/node_modules/"):
-		return "let npm copy local packages: add install-links=true to .npmrc, delete node_modules and package-lock.json, and run npm install"
+		return "let npm copy local packages: add install-links=true to .npmrc, delete node_modules and package-lock.json, and run npm install; " +
+			"in a workspace, upload its root instead, with a command such as apps/cart/main.mjs"
 	case strings.HasPrefix(name, "vendor/"):
 		return `let Composer copy local packages: add "options": {"symlink": false} to the path repository, delete vendor, and run composer update`
 	}

@@ -127,7 +127,7 @@ func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.
 
 	warnOfPlannedImages(out, plan)
 	for k, a := range f.artifacts { // each has a snapshot
-		f.stage.snapshots[k].WarnOfEnvFiles(out, a.path)
+		f.stage.snapshots[k].Warn(out, a.path)
 	}
 	if err := showPlan(out, plan); err != nil {
 		return err

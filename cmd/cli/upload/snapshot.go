@@ -3,6 +3,7 @@ package upload
 import (
 	"archive/tar"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"math"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // EnvFile is the name of the file with a developer's secrets.
@@ -24,8 +26,28 @@ const EnvFile = ".env"
 var privateName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.(npmrc|envrc|env((\..+)?\.local)?)` +
 	`(~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*)?$`)
 
-// savedTurnName matches the files of `paceline durable save-turn`, which have a customer's data.
+// savedTurnName matches the names that `paceline durable save-turn` chooses.
 var savedTurnName = regexp.MustCompile(`^turn-[0-9a-f]{8}\.json$`)
+
+// maxSavedTurn bounds a file that isSavedTurn reads.
+const maxSavedTurn = 16 << 20
+
+// isSavedTurn reports whether a file is a saved turn, which has a customer's data. Ordinary files have such names too,
+// such as turn-20240101.json, so the name decides only if the content cannot be read.
+func isSavedTurn(file string) bool {
+	name := filepath.Base(file)
+	if !strings.HasPrefix(name, "turn-") || !strings.HasSuffix(name, ".json") {
+		return false
+	}
+
+	text, err := textfile.ReadFile(file, maxSavedTurn)
+	if err != nil || !json.Valid(text) {
+		return savedTurnName.MatchString(name)
+	}
+
+	var turn struct{ ID, Time, Kind json.RawMessage }
+	return json.Unmarshal(text, &turn) == nil && turn.ID != nil && turn.Time != nil && turn.Kind != nil
+}
 
 // IsPrivate reports whether an entry of an artifact is [EnvFile], or a file like it. Those of published packages are not.
 func IsPrivate(h *tar.Header) bool {
@@ -43,8 +65,8 @@ func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
 
 		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			hasPrivateName := privateName.MatchString(path.Base(name)) || savedTurnName.MatchString(path.Base(name))
-			return !info.IsDir() && (hasPrivateName || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+			isPrivate := privateName.MatchString(path.Base(name)) || (info.Mode().IsRegular() && isSavedTurn(filepath.Join(dir, name)))
+			return !info.IsDir() && (isPrivate || os.SameFile(own, info) || os.SameFile(ofSettings, info))
 		})
 	}
 }
@@ -94,9 +116,10 @@ func (s *Snapshot) Find(matches func(*tar.Header) bool) (names []string, err err
 	}
 }
 
-// WarnOfEnvFiles names the files that usually hold passwords, as an upload of source does.
-func (s *Snapshot) WarnOfEnvFiles(out *output.Printer, source string) {
+// Warn names the files that usually hold passwords, and the packages that are missing, in an upload of source.
+func (s *Snapshot) Warn(out *output.Printer, source string) {
 	warnOfEnvFiles(out, source, s.content())
+	warnOfMissingPackages(out, source, s.content())
 }
 
 // Close frees the scratch file.

@@ -36,3 +36,23 @@ func TestAFolderIsPackedWithoutPrivateFiles(t *testing.T) {
 		t.Errorf("the upload has %q, want %q; error: %v", got, uploaded, err)
 	}
 }
+
+func TestSavedTurnsAreKnownByTheirContent(t *testing.T) {
+	const turn = `{"id": "6f1c0e4d", "time": "2030-01-31T12:00:00Z", "kind": "request"}`
+	dir := writeFolder(t, map[string]string{
+		"turn-6f1c0e4d.json": turn, "tests/turn-coupon.json": turn,
+		"data/turn-20240101.json": `{"player": 1}`, "data/turn-order.json": `[1, 2]`, "fixture.json": turn,
+	})
+
+	snapshot, err := upload.TakeSnapshot(upload.PackWithoutEnv(t.Context(), dir, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+
+	want := []string{"data/turn-20240101.json", "data/turn-order.json", "fixture.json"}
+	got, err := snapshot.Find(func(h *tar.Header) bool { return h.Typeflag == tar.TypeReg })
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("the upload has %q, want %q; error: %v", got, want, err)
+	}
+}

@@ -49,7 +49,7 @@ func packToFile(out *output.Printer, path string, pack PackFunc) (packed *os.Fil
 	if err != nil {
 		return nil, "", ErrPacking(path, err)
 	}
-	snapshot.WarnOfEnvFiles(out, path)
+	snapshot.Warn(out, path)
 	return snapshot.file, snapshot.Digest, nil
 }
 
