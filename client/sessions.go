@@ -98,7 +98,8 @@ func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option)
 	return c.get[SessionStats](ctx, path("groups", group, "sessions"), opts)
 }
 
-// GetSessionData reads the data of a sticky or shared session.
+// GetSessionData reads the data of a sticky or shared session. The read is [Strong] unless it has [WithConsistency] or
+// [WithMaxStale].
 func (c *Client) GetSessionData(ctx context.Context, group, session string, opts ...Option) (*SessionData, error) {
 	resp, data, err := c.fetch(ctx, newRequest(http.MethodGet, path("groups", group, "sessions", session, "data"), opts))
 	if err != nil {

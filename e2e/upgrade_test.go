@@ -211,7 +211,7 @@ func (f *releaseFleet) checkUpgraded(inv *inventory, survived durability) {
 func (f *releaseFleet) servesSessions(inv *inventory) {
 	f.t.Helper()
 	for _, n := range f.nodes {
-		answer, err := n.call(http.MethodGet, "/v1/groups/carts/sessions/late/data", "")
+		answer, err := n.call(http.MethodGet, "/v1/groups/carts/sessions/late/data?consistency=stale", "")
 		if err != nil || string(answer.Body) != "last" {
 			f.t.Errorf("session data at %s: %v, %v", n.name, answer, err)
 		}

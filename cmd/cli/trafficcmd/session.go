@@ -53,12 +53,12 @@ func sessionStats(env *command.Env) *cobra.Command {
 			}
 			return output.WriteRows(env.Out, env.Out.Stdout, slotView, s.Slots)
 		})
-	consistencyFlag(cmd, &consistency)
+	consistencyFlag(cmd, &consistency, client.Stale)
 	return env.Complete(cmd, command.GroupNames)
 }
 
-func consistencyFlag(cmd *cobra.Command, to *string) {
-	cmd.Flags().StringVar(to, "consistency", "", "read consistency: stale (the default), leader or strong")
+func consistencyFlag(cmd *cobra.Command, to *string, byDefault client.Consistency) {
+	cmd.Flags().StringVar(to, "consistency", "", "read consistency: stale, leader or strong (default: "+string(byDefault)+")")
 	command.CompleteWords(cmd, "consistency", "stale", "leader", "strong")
 }
 
@@ -114,7 +114,7 @@ func sessionGet(env *command.Env) *cobra.Command {
 		command.Showing(env.Out, sessionView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*client.Session, error) {
 			return c.GetSession(ctx, args[0], args[1], client.WithConsistency(client.Consistency(consistency)))
 		}))
-	consistencyFlag(cmd, &consistency)
+	consistencyFlag(cmd, &consistency, client.Stale)
 	return env.Complete(cmd, command.GroupNames)
 }
 
@@ -137,15 +137,17 @@ func sessionData(env *command.Env) *cobra.Command {
 }
 
 func dataGet(env *command.Env) *cobra.Command {
+	var consistency string
 	cmd := env.Verb("get GROUP SESSION", "Print a session's raw data", "paceline session data get web anna > cart.json", command.Exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			d, err := c.GetSessionData(ctx, args[0], args[1])
+			d, err := c.GetSessionData(ctx, args[0], args[1], client.WithConsistency(client.Consistency(consistency)))
 			if err != nil {
 				return err
 			}
 			_, err = env.Out.DataOut().Write(d.Data)
 			return err
 		})
+	consistencyFlag(cmd, &consistency, client.Strong)
 	return env.Complete(cmd, command.GroupNames)
 }
 

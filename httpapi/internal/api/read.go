@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -14,7 +15,7 @@ import (
 // State returns the state that the request asks for: at its consistency, and
 // newer than its index when it blocks.
 func (c *Call) State() (*fsm.State, error) {
-	if c.Query == nil {
+	if c.Query == nil && !c.Route.StrongByDefault {
 		if err := c.s.cfg.Cluster.Halted(); err != nil {
 			return nil, err
 		}
@@ -66,7 +67,7 @@ func (c *Call) Reflects(s *fsm.State, age time.Duration) {
 	c.Index, c.Stale = s.Index(), age
 }
 
-// Consistent returns a state at the requested consistency: stale (the default), leader or strong.
+// Consistent returns a state at the requested consistency: stale (the default of most routes), leader or strong.
 func (c *Call) Consistent() (*fsm.State, error) {
 	cluster := c.s.cfg.Cluster
 	level := client.Consistency(c.Query.Get("consistency"))
@@ -74,6 +75,10 @@ func (c *Call) Consistent() (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
+	if level == "" && maxStale < 0 && c.Route.StrongByDefault {
+		level = client.Strong
+	}
+
 	if err := cluster.Halted(); err != nil {
 		return nil, err
 	}
@@ -84,10 +89,24 @@ func (c *Call) Consistent() (*fsm.State, error) {
 		c.Reflects(s, age)
 		return s, nil
 	}
+
+	read := cluster.LeaderState
 	if level == client.Strong {
-		return c.fresh(cluster.StrongState)
+		read = cluster.StrongState
 	}
-	return c.fresh(cluster.LeaderState)
+	s, err := c.fresh(read)
+	return s, withStaleHint(err)
+}
+
+const staleHint = "use consistency=stale to read this node's local state"
+
+// withStaleHint adds the remedy to the error of a read that has found no leader.
+func withStaleHint(err error) error {
+	e, ok := errors.AsType[*fsm.Error](err)
+	if !ok || e.Kind != fsm.NoLeader || e.Hint != "" {
+		return err
+	}
+	return e.WithHint(staleHint)
 }
 
 // StrongState returns a state that reflects every write that was acknowledged before the call.
@@ -110,8 +129,7 @@ func noFreshRead(ctx context.Context, err error) error {
 	if fsm.KindOf(err) != fsm.Internal || ctx.Err() == nil {
 		return err
 	}
-	return fsm.Errorf(fsm.NoLeader, "read", "", "found no leader within %s", limits.ReadTimeout).
-		WithHint("use consistency=stale to read this node's local state")
+	return fsm.Errorf(fsm.NoLeader, "read", "", "found no leader within %s", limits.ReadTimeout).WithHint(staleHint)
 }
 
 // block waits for an index, at most for wait. That the time is over is no

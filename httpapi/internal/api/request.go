@@ -79,13 +79,23 @@ func (r *Route) AllParams() []Param {
 		list = append(list, pageParams...)
 	}
 	if r.Read {
-		list = append(list, ReadParams...)
+		list = append(list, r.readParams()...)
 	}
 	if r.Service {
 		list = append(list, serviceParams...)
 	}
 	if r.Consul {
 		list = append(list, consulParams...)
+	}
+	return list
+}
+
+// readParams returns [ReadParams] with the route's default consistency.
+func (r *Route) readParams() []Param {
+	list := slices.Clone(ReadParams)
+	if r.StrongByDefault {
+		list[0].ByDefault = string(client.Strong)
+		list[0].Doc = "The read consistency; the default, strong, sees every earlier write and needs a quorum. With maxStale, the default is stale."
 	}
 	return list
 }

@@ -47,6 +47,8 @@ type Route struct {
 	Headers  []string // of the response, beyond the usual ones
 	// Read adds the parameters of consistency and blocking.
 	Read bool
+	// StrongByDefault makes a read strong unless it passes consistency or maxStale.
+	StrongByDefault bool
 	// Write changes the state: it has a deadline and an Idempotency-Key.
 	Write bool
 	// Conditional is set if the handler passes If-Match and If-None-Match on to its command: see [Call.Condition].

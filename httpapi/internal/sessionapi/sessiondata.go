@@ -56,7 +56,7 @@ func (h *Handlers) SessionDataRoutes() []*api.Route {
 	return []*api.Route{
 		// What a session holds is its client's, and no business of a dashboard.
 		{ID: "get-session-data", Method: http.MethodGet, Path: one, Tag: sessionTag, Summary: "Read the data of a sticky or shared session",
-			Access: api.Operator, Own: "group", Read: true, Produces: "*/*", Headers: []string{client.HeaderExpiresAt}, ETag: api.ETagOfRow, Handle: h.getSessionData},
+			Access: api.Operator, Own: "group", Read: true, StrongByDefault: true, Produces: "*/*", Headers: []string{client.HeaderExpiresAt}, ETag: api.ETagOfRow, Handle: h.getSessionData},
 		{ID: "put-session-data", Method: http.MethodPut, Path: one, Tag: sessionTag, Summary: "Write the data of a sticky or shared session, up to 4 KiB of any type",
 			Access: api.Operator, Own: "group", Write: true, Conditional: true, Media: api.Octets, Answer: client.SessionDataInfo{}, ETag: api.ETagOfRow, Handle: h.putSessionData,
 			Query: []api.Param{{Name: "ttl", Kind: "string", Doc: "How long the data is kept, 1s to 720h, whether the session is used or not. By default, the data lasts while the session is used."}}},
