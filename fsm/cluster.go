@@ -26,6 +26,9 @@ type ClusterInfo struct {
 	KeyRenewalOwed time.Time `json:"keyRenewalOwed,omitzero"`
 	// ClockOffset is the last offset of the cluster's time from the members' clocks. It may have ended.
 	ClockOffset ClockOffset `json:"clockOffset,omitzero"`
+	// SignedIDsSince is when the proxies began to check the IDs of hash and shared sessions. It is zero if the cluster
+	// had no such sessions before.
+	SignedIDsSince time.Time `json:"signedIDsSince,omitzero"`
 }
 
 var clusterTable = tableSpec[ClusterInfo]{

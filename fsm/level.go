@@ -82,7 +82,14 @@ func (c RaiseLevel) Apply(tx *Tx) (any, error) {
 	if c.To > NewestLevel {
 		return nil, c.errUnknown()
 	}
-	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.FeatureLevel = c.To }), nil
+
+	beginsSigning := have.FeatureLevel < LevelDefaults && c.To >= LevelDefaults && tx.hasIDSessions()
+	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) {
+		row.FeatureLevel = c.To
+		if beginsSigning {
+			row.SignedIDsSince = tx.Meta.Time
+		}
+	}), nil
 }
 
 func (c RaiseLevel) errUnknown() error {

@@ -148,7 +148,8 @@ type Stickiness struct {
 	// Strategy is "stateless" (the default), "sticky", "shared" or "hash".
 	Strategy string `json:"strategy,omitempty"`
 	// CookieName is the name of the session cookie; "paceline" by default. If another group on the same host already
-	// uses that cookie when this group gets sessions, the cluster sets "paceline_GROUP", and keeps it.
+	// uses that cookie when this group gets sessions, the cluster sets "paceline_GROUP", and keeps it. With any other
+	// name, a sticky session uses NAME.sticky, so that the program can have a cookie NAME.
 	CookieName string `json:"cookieName,omitempty"`
 	// SameSite is the cookie's SameSite attribute: "lax" (the default), "strict" or "none". A site that is embedded in
 	// another site needs "none", which works only over HTTPS.

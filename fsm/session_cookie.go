@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 const (
@@ -99,4 +100,29 @@ func ownCookieName(group string) string {
 	sum := sha256.Sum256([]byte(group))
 	suffix := fmt.Sprintf("_%x", sum[:4])
 	return name[:maxCookieName-len(suffix)] + suffix
+}
+
+// HasCustomCookie reports whether a user has chosen the name of a group's session cookie.
+func (s *Stickiness) HasCustomCookie(group string) bool {
+	return s.CookieName != "" && s.CookieName != defaultCookieName && s.CookieName != ownCookieName(group)
+}
+
+// hasIDSessions reports whether any group has hash or shared sessions, whose cookie is a plain ID.
+func (s *State) hasIDSessions() bool {
+	for _, g := range s.Groups.All() {
+		if g.Service.hasCookie() && g.Service.Stickiness.Strategy != StickyTable {
+			return true
+		}
+	}
+	return false
+}
+
+// UnsignedIDsUntil returns the time until which a group's clients may have got unsigned session IDs, and false if they never have.
+func (s *State) UnsignedIDsUntil(group string) (time.Time, bool) {
+	c, hasCluster := s.Clusters.Get(clusterKey)
+	g, hasGroup := s.Groups.Get(group)
+	if !hasCluster || !hasGroup || !g.CreatedAt.Before(c.SignedIDsSince) {
+		return time.Time{}, false
+	}
+	return c.SignedIDsSince, true
 }

@@ -97,6 +97,9 @@ func (k *picker) find() bool {
 			continue
 		}
 		if u != nil {
+			if k.session.isNew {
+				k.session.bindTo(u)
+			}
 			k.up = u
 			return true
 		}

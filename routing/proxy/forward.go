@@ -39,9 +39,7 @@ func (x *exchange) forward(c *upConn) bool {
 		endStream := x.session.beginStream()
 		defer endStream()
 	}
-	if x.session.seal || x.session.hasPending {
-		x.session.setCookie(&c.resp)
-	}
+	x.session.setCookies(&c.resp)
 	if x.status == http.StatusSwitchingProtocols {
 		if len(upgradeTo(x.up, x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)

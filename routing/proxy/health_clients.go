@@ -107,7 +107,7 @@ func (k *picker) passOverEjected(u *upstream) *upstream {
 
 		switch s := &k.session; {
 		case s.isNew && s.id != "" && k.up == nil: // with this id, its second request would go to u
-			s.id = newSessionID()
+			s.id = s.newID()
 			k.ask.Hash = k.hash()
 		case !k.exclude(u).HasUntried:
 			return u

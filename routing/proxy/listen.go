@@ -187,9 +187,7 @@ func (l *keyListener) splitResponse(response []byte) (head *http1.Response, firs
 	}
 	head.Reason = []byte(http.StatusText(head.Status))
 	l.x.applyOwnHeaders(head)
-	if s := &l.x.session; s.seal || s.hasPending {
-		s.setCookie(head)
-	}
+	l.x.session.setCookies(head)
 	return head, first, nil
 }
 

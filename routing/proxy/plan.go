@@ -301,7 +301,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = routekey.NewHashSource(&t.spec)
 	t.stateLife = stateLifeOf(&t.spec)
-	t.cookie = newCookieSpec(&t.spec)
+	t.cookie = newCookieSpec(t.group, &t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
 	t.exposure = exposureOf(t, before)
 	if p.isRestricted(g.Name) {

@@ -25,6 +25,7 @@ type service struct {
 	budget      retry.Budget
 	rate        throttle.Bucket
 	newSessions throttle.Bucket // see ownRate
+	spreadUntil atomic.Int64    // see spreadAfterRetry
 	clients     throttle.Clients
 	// queue is for retry.WaitForInstance, paused for retry.WaitForCapacity. They are apart because a refused attempt
 	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.

@@ -174,7 +174,7 @@ func TestRefusedByTheLast(t *testing.T) {
 		s.Timeouts.Queue, s.Health.MaxEjectedPercent = fsm.Duration(time.Hour), new(int)
 	})
 	addr := refusing(t)
-	cookie, _ := f.atE(func() { f.instance("e", addr) })
+	cookie := f.atE(func() { f.instance("e", addr) })
 	f.Drain("e", fsm.Unknown)
 	for _, id := range []string{"b", "c", "d"} {
 		f.Report(id, fsm.Failed, "")

@@ -28,6 +28,8 @@ type Sessions interface {
 	Touch(group string, key [16]byte)
 	// TouchData notes that the data of a session was used.
 	TouchData(group, id string)
+	// Discard notes that no client has got a session that was assigned.
+	Discard(group string, key [16]byte)
 	// Now is the cluster's time, in which cookies expire.
 	Now() time.Time
 }
@@ -40,6 +42,7 @@ const provisionalTTL = 30 * time.Second
 //	expired cookie ──► the cluster has recorded a use ──► as a cookie; else as none
 //	no cookie ──► assigned by the cluster ──► cookie
 //	                 └─ no quorum, or too many ──► hashed ──► provisional cookie ──► assigned later
+//	first request ──► retried elsewhere ──► another session, at the instance that responds; see bindTo
 //	cookie ──► its instance lives ──► that instance
 //	              ├─ it fails the request ──► the client gets the error; a stand-in if the session has stored data
 //	              ├─ it is dead or ejected ──► its successor, if it has stopped; else a stand-in
@@ -56,10 +59,13 @@ type sessionState struct {
 	deferred bool   // it is not committed by this request; see sessionCommits
 	noQuorum bool   // it cannot be placed, and the service wants none without
 
-	hasPending bool // the request has a pending cookie, which its response is to delete
+	commitsLate     bool // a retry has replaced its committed place, so its response commits the new one
+	isUnchecked     bool // this node could not check the id, and must not vouch for it
+	hasPending      bool // the request has a pending cookie, which its response is to delete
+	hasStickyCookie bool // the request has the cookie NAME.sticky
 
 	cameFrom process         // that the request's cookie names; zero for none
-	proposed *upstream       // for a new session that is compared; nil leaves the choice to the cluster
+	proposed *upstream       // for a new session; nil leaves the choice to the cluster
 	expired  *session.Ticket // of a cookie whose session has ended, unless this node's state is behind
 }
 
@@ -71,15 +77,14 @@ type process struct {
 
 // open finds out which session the request belongs to, and notes its use.
 func (s *sessionState) open() {
-	cookie := http1.CookieValue(s.k.req.Fields, s.k.t.cookie.name)
 	pending := http1.CookieValue(s.k.req.Fields, s.k.t.cookie.pendingName)
 	switch {
 	case s.k.t.spec.Stickiness.Strategy != fsm.StickyTable:
-		s.openID(cookie, pending)
+		s.openID(pending)
 	case s.k.p.sessionKeys() == nil:
 		return
 	default:
-		s.openTicket(cookie)
+		s.openTicket()
 		if !s.known {
 			s.adoptPending(pending)
 		}
@@ -90,7 +95,13 @@ func (s *sessionState) open() {
 }
 
 // openTicket reads the cookie of a sticky session.
-func (s *sessionState) openTicket(cookie []byte) {
+func (s *sessionState) openTicket() {
+	c := &s.k.t.cookie
+	cookie := http1.CookieValue(s.k.req.Fields, c.stickyName)
+	s.hasStickyCookie = cookie != nil
+	if cookie == nil {
+		cookie = http1.CookieValue(s.k.req.Fields, c.name)
+	}
 	if cookie == nil {
 		return
 	}
@@ -102,6 +113,7 @@ func (s *sessionState) openTicket(cookie []byte) {
 	case errors.Is(err, session.ErrExpired):
 		s.expired = new(t)
 		s.resume()
+	case errors.Is(err, session.ErrMalformed) && c.isCustom && !s.hasStickyCookie: // the program's own cookie
 	default:
 		s.k.t.events.badCookies.Add(1)
 	}
@@ -121,7 +133,7 @@ func (s *sessionState) resume() bool {
 		return false
 	}
 
-	*s = sessionState{k: s.k, hasPending: s.hasPending}
+	*s = sessionState{k: s.k, hasPending: s.hasPending, hasStickyCookie: s.hasStickyCookie}
 	s.accept(t)
 	s.ticket.Expires = 0 // a ticket under a retired key may claim any time
 	return true
@@ -198,7 +210,7 @@ func (s *sessionState) assign() *upstream {
 	if !s.known {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known, s.isNew = true, true
-		s.proposed = s.k.t.enrollSession(&s.ticket.Session)
+		s.proposed = s.propose()
 		s.deferred = s.defersNew()
 	} else if a, ok := s.recall(); ok {
 		return s.adopt(a)
@@ -278,13 +290,18 @@ func (s *sessionState) placeLocally(ttl uint32) *upstream {
 	if u == nil {
 		return nil
 	}
+	s.placeAt(u, ttl)
+	return u
+}
+
+// placeAt is placeLocally for a given instance.
+func (s *sessionState) placeAt(u *upstream, ttl uint32) {
 	s.ticket.Instance, s.ticket.Incarnation = session.InstanceTag(u.Instance), uint32(u.Incarnation)
 	expires := s.k.p.unix() + ttl
 	if !s.ticket.Provisional || s.ticket.Expires < expires {
 		s.ticket.Expires = expires
 	}
 	s.ticket.Provisional, s.placed, s.seal = true, true, true
-	return u
 }
 
 // placementPoint returns the number that decides the pool of a session without a place. No other proxy knows

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,25 +11,32 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/session"
 )
 
 // cookieGrace is how much longer than the ttl a client keeps its cookie. No cookie can be renewed
 // during a stream, so this is the longest stream after which the client finds its session again.
 const cookieGrace = 30 * 24 * time.Hour
 
+// stickySuffix makes the name of a sticky session's cookie if the program may use the plain name.
+const stickySuffix = ".sticky"
+
 // cookieSpec has the names and attributes of a service's cookies.
 type cookieSpec struct {
-	name, stampName, pendingName string
+	name, stampName, pendingName, stickyName string
+
+	isCustom bool // a user has chosen the name, so it may be that of the program's own cookie
 
 	path     string // percent-encoded
 	sameSite string // as the attribute spells it
 }
 
-func newCookieSpec(s *fsm.Service) cookieSpec {
+func newCookieSpec(group string, s *fsm.Service) cookieSpec {
 	name := s.Stickiness.CookieName
 	return cookieSpec{
-		name: name, stampName: name + stampSuffix, pendingName: name + pendingSuffix,
-		path: string(header.AppendEscaped(nil, cookiePath(s.PathPrefix))), sameSite: sameSiteOf(&s.Stickiness),
+		name: name, stampName: name + stampSuffix, pendingName: name + pendingSuffix, stickyName: name + stickySuffix,
+		isCustom: s.Stickiness.HasCustomCookie(group),
+		path:     string(header.AppendEscaped(nil, cookiePath(s.PathPrefix))), sameSite: sameSiteOf(&s.Stickiness),
 	}
 }
 
@@ -45,10 +51,28 @@ func (c *cookieSpec) isBarePrefix(path []byte) bool {
 	return !c.covers(path) && string(path) == strings.TrimRight(c.path, "/")
 }
 
-// setCookie adds the session's cookies to a response, and keeps shared caches from storing that response: a cache would
+// hasNewCookies reports whether every node reads NAME.sticky and the proof in a stamp. Release 0.8.0 reads neither.
+func (e *env) hasNewCookies() bool { return e.cfg.Cluster.State().Level() >= fsm.LevelDefaults }
+
+// setCookies adds the session's cookies to a response if any are due. This is the only place that sets them.
+func (s *sessionState) setCookies(resp *http1.Response) {
+	if !s.known && s.id == "" && !s.hasPending {
+		return
+	}
+
+	own := findProgramCookie(resp, s.k.t.cookie.name)
+	if s.placed && !s.hasStickyCookie && s.needsStickyName(own) {
+		s.seal = true // before the program's cookie overwrites the ticket
+	}
+	if s.seal || s.hasPending || (s.id != "" && own.value != "") {
+		s.addCookies(resp, own)
+	}
+}
+
+// addCookies adds the session's cookies to a response, and keeps shared caches from storing that response: a cache would
 // give the session to every later client. It leaves an asset that is meant for such caches alone if the cookie can
-// wait. A page never makes it wait, because a service may have only cacheable pages. This is the only place that sets the cookies.
-func (s *sessionState) setCookie(resp *http1.Response) {
+// wait. A page never makes it wait, because a service may have only cacheable pages.
+func (s *sessionState) addCookies(resp *http1.Response, own programCookie) {
 	c, offer := &s.k.t.cookie, s.offer(resp)
 	if offer == offerShared {
 		return
@@ -57,16 +81,25 @@ func (s *sessionState) setCookie(resp *http1.Response) {
 		header.MakePrivate(resp, header.NoCachedCookie)
 	}
 
-	switch offer {
-	case offerPending:
+	isReal := offer == offerReal && s.seal
+	switch {
+	case offer == offerPending:
+		s.commitLate()
 		s.addCookie(resp, s.appendValue([]byte(c.pendingName+"=")), min(pendingLife, s.k.t.spec.Stickiness.TTL.Std()))
-	case offerReal:
-		if s.seal {
-			s.addRealCookies(resp)
-		}
-		if s.hasPending { // or it would become the session after a logout
-			s.addCookie(resp, []byte(c.pendingName+"="), 0)
-		}
+	case isReal && s.id == "":
+		s.commitLate()
+		s.addLastingCookie(resp, s.appendValue([]byte(s.ticketName(own)+"=")))
+	case isReal && (s.isNew || !own.isSet): // a renewal must not undo the program's login or logout
+		s.addLastingCookie(resp, s.appendValue([]byte(c.name+"=")))
+		s.addStamp(resp, s.id)
+		own = programCookie{} // the client keeps the last cookie of a name
+	}
+
+	if s.id != "" && session.ValidID(own.value) {
+		s.addStamp(resp, own.value)
+	}
+	if offer == offerReal && s.hasPending { // or it would become the session after a logout
+		s.addCookie(resp, []byte(c.pendingName+"="), 0)
 	}
 }
 
@@ -82,16 +115,26 @@ func (s *sessionState) offer(resp *http1.Response) cookieOffer {
 	return offerReal
 }
 
-// addRealCookies adds the session's cookie, and the stamp of an id.
-func (s *sessionState) addRealCookies(resp *http1.Response) {
-	c, maxAge := &s.k.t.cookie, s.k.t.spec.Stickiness.TTL.Std()+cookieGrace
-	if s.id == "" || s.isNew || !setsCookie(resp, c.name) { // a renewal must not undo the instance's login or logout
-		s.addCookie(resp, s.appendValue([]byte(c.name+"=")), maxAge)
+// needsStickyName reports whether the program uses the plain name, or may do so. It is too late to leave a custom name
+// only when a response sets it: PHP would adopt the ticket as its own session ID, and set nothing.
+func (s *sessionState) needsStickyName(own programCookie) bool {
+	return own.value != "" || (s.k.t.cookie.isCustom && s.k.p.hasNewCookies())
+}
+
+// ticketName returns the name under which a sticky session's cookie is set.
+func (s *sessionState) ticketName(own programCookie) string {
+	if s.hasStickyCookie || s.needsStickyName(own) {
+		return s.k.t.cookie.stickyName
 	}
-	if s.id != "" {
-		s.stamp.expires = s.k.p.unix() + s.ttl()
-		s.addCookie(resp, s.stamp.appendTo([]byte(c.stampName+"=")), maxAge)
-	}
+	return s.k.t.cookie.name
+}
+
+func (s *sessionState) addStamp(resp *http1.Response, id string) {
+	s.addLastingCookie(resp, s.renewedStamp(id).appendTo([]byte(s.k.t.cookie.stampName+"=")))
+}
+
+func (s *sessionState) addLastingCookie(resp *http1.Response, pair []byte) {
+	s.addCookie(resp, pair, s.k.t.spec.Stickiness.TTL.Std()+cookieGrace)
 }
 
 // appendValue appends the session's id, or its sealed ticket.
@@ -102,11 +145,32 @@ func (s *sessionState) appendValue(b []byte) []byte {
 	return s.k.p.sessionKeys().Append(b, s.k.t.group, &s.ticket)
 }
 
-// setsCookie reports whether a response sets or deletes the cookie of a name.
-func setsCookie(resp *http1.Response, name string) bool {
-	return slices.ContainsFunc(resp.Fields, func(f http1.Field) bool {
-		return !f.Hop && http1.EqualName(f.Name, "Set-Cookie") && bytes.HasPrefix(f.Value, []byte(name+"="))
-	})
+// programCookie is what the program's response does to the cookie with the session's name.
+type programCookie struct {
+	isSet bool   // it sets or deletes the cookie
+	value string // empty for a deletion
+}
+
+// findProgramCookie reads the last Set-Cookie field of a name.
+func findProgramCookie(resp *http1.Response, name string) (own programCookie) {
+	for i := range resp.Fields {
+		f := &resp.Fields[i]
+		if f.Hop || !http1.EqualName(f.Name, "Set-Cookie") || !bytes.HasPrefix(f.Value, []byte(name+"=")) {
+			continue
+		}
+
+		own = programCookie{isSet: true}
+		if c, err := http.ParseSetCookie(string(f.Value)); err == nil && !isDeletion(c) {
+			own.value = c.Value
+		}
+	}
+	return own
+}
+
+// isDeletion reports whether a cookie has expired. Its value then means nothing: PHP sends "deleted".
+func isDeletion(c *http.Cookie) bool {
+	hasPassed := !c.Expires.IsZero() && c.Expires.Before(time.Now())
+	return c.MaxAge < 0 || (c.MaxAge == 0 && hasPassed)
 }
 
 // canCookieWait reports whether the session loses nothing if a later response carries the cookie. It cannot wait

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/hex"
 	"strconv"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -15,25 +13,30 @@ const (
 	stampSuffix = ".expires"
 	// streamedMark ends the stamp of a session that has opened a stream.
 	streamedMark = "s"
+	// proofMark precedes the stamp's proof.
+	proofMark = "."
 )
 
 // stamp is a second cookie, which says when the id of a hash or shared session expires. The first cookie must stay the
 // bare id, as all releases read it. A client that edits or drops its stamp only keeps its own id, never expired data.
+// Its form is EXPIRES[s][.PROOF].
 type stamp struct {
 	expires uint32 // in seconds of Unix time; 0 if the request has no stamp
 	// hasStreamed says that the session has opened a stream. Nothing records how long a stream
 	// of a session without data has lasted, so such an id does not expire.
 	hasStreamed bool
+	proof       []byte // see [session.Keys.Proof]
 }
 
 // parseStamp returns the zero stamp for a value that is malformed.
 func parseStamp(value []byte) stamp {
+	value, proof, _ := bytes.Cut(value, []byte(proofMark))
 	digits, hasStreamed := bytes.CutSuffix(value, []byte(streamedMark))
 	expires, err := strconv.ParseUint(string(digits), 10, 32)
 	if err != nil {
 		return stamp{}
 	}
-	return stamp{uint32(expires), hasStreamed}
+	return stamp{uint32(expires), hasStreamed, proof}
 }
 
 func (s stamp) appendTo(b []byte) []byte {
@@ -41,23 +44,66 @@ func (s stamp) appendTo(b []byte) []byte {
 	if s.hasStreamed {
 		b = append(b, streamedMark...)
 	}
+	if len(s.proof) > 0 {
+		b = append(b, proofMark...)
+		b = append(b, s.proof...)
+	}
 	return b
 }
 
-// openID reads the cookies of a hash or shared session. Whoever makes up an id only makes up a session.
-func (s *sessionState) openID(cookie, pending []byte) {
-	s.id = string(cookie)
-	s.stamp = parseStamp(http1.CookieValue(s.k.req.Fields, s.k.t.cookie.stampName))
-	if session.ValidID(s.id) && !s.hasIDExpired() {
-		s.seal = s.isDue(s.stamp.expires)
+// openID reads the cookies of a hash or shared session.
+func (s *sessionState) openID(pending []byte) {
+	k := s.k
+	s.id = string(http1.CookieValue(k.req.Fields, k.t.cookie.name))
+	s.stamp = parseStamp(http1.CookieValue(k.req.Fields, k.t.cookie.stampName))
+	isRefused := s.id != "" && !s.checkID()
+	if isRefused {
+		k.t.events.badCookies.Add(1)
+	}
+
+	if s.id != "" && !isRefused && !s.hasIDExpired() {
+		s.seal = s.seal || s.isDue(s.stamp.expires)
 		return
 	}
 	if s.adoptPending(pending) {
 		return
 	}
 
-	s.id, s.stamp = newSessionID(), stamp{}
-	s.isNew, s.seal = true, true
+	s.id, s.stamp = s.newID(), stamp{}
+	s.isNew, s.isUnchecked = true, false
+	s.seal = !isRefused || k.p.cfg.Cluster.Confirmed() // a node that is far behind may lack the key of a good cookie
+}
+
+// checkID reports whether the session may have the id that the client has sent: a proxy has issued it, or the program has set it.
+func (s *sessionState) checkID() bool {
+	keys, group := s.k.p.sessionKeys(), s.k.t.group
+	switch {
+	case keys != nil && keys.IsIssued(group, s.id):
+		return true
+	case !session.ValidID(s.id):
+		return false
+	case keys != nil && keys.IsProof(group, s.id, s.stamp.proof):
+		return true
+	case keys == nil || !s.k.p.hasNewCookies():
+		s.isUnchecked = true
+		return true
+	case s.mayPredateSigning():
+		s.seal = true // it gets a proof
+		return true
+	}
+	return false
+}
+
+// mayPredateSigning reports whether an unsigned id may be that of a session which has been alive since before the upgrade.
+func (s *sessionState) mayPredateSigning() bool {
+	until, hadUnsigned := s.k.p.cfg.Cluster.State().UnsignedIDsUntil(s.k.t.group)
+	if !hadUnsigned {
+		return false
+	}
+
+	use := s.use()
+	data := use.data()
+	return s.k.p.sessionTime().Sub(until) < use.ttl || (data != nil && data.UpdatedAt.Before(until))
 }
 
 // hasIDExpired reports whether the session was idle for its ttl. Its id is then replaced, so that whoever has learnt
@@ -67,9 +113,15 @@ func (s *sessionState) hasIDExpired() bool {
 	return isStampOver && s.k.p.cfg.Cluster.Confirmed() && !s.use().isAlive()
 }
 
-// newSessionID makes the id of a session: its key, in hexadecimal digits.
-func newSessionID() string {
-	var key [16]byte
-	_, _ = rand.Read(key[:]) // never fails: it ends the process instead
-	return hex.EncodeToString(key[:])
+func (s *sessionState) newID() string { return s.k.p.sessionKeys().NewID(s.k.t.group) }
+
+// renewedStamp returns the stamp for an id: that of the session, or one that the program has set.
+func (s *sessionState) renewedStamp(id string) stamp {
+	p, renewed := s.k.p, s.stamp
+	renewed.expires = p.unix() + s.ttl()
+
+	if keys := p.sessionKeys(); keys != nil && !s.isUnchecked && p.hasNewCookies() {
+		renewed.proof = keys.Proof(s.k.t.group, id)
+	}
+	return renewed
 }

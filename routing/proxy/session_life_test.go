@@ -53,7 +53,22 @@ func (s steppedSessions) TouchData(group, id string) {
 	s.site.recorder.TouchData(group, id)
 }
 
+// Discard is Touch for sessions that no client has got.
+func (s steppedSessions) Discard(group string, key [16]byte) {
+	s.site.mu.Lock()
+	defer s.site.mu.Unlock()
+	s.site.recorder.Discard(group, key)
+}
+
 func newSessionSite(t *testing.T, st fsm.Stickiness, more ...func(*fsm.Service)) *sessionSite {
+	t.Helper()
+	s := newSessionSiteAt(t, fsm.NewestLevel, st, more...)
+	s.script("b", respondsAsAsked)
+	return s
+}
+
+// newSessionSiteAt returns a site at a feature level, without instances.
+func newSessionSiteAt(t *testing.T, level int, st fsm.Stickiness, more ...func(*fsm.Service)) *sessionSite {
 	t.Helper()
 	s, c, start := &sessionSite{}, newCluster(t), time.Now().Add(time.Minute).Truncate(time.Second)
 	c.Clock = func() time.Time { return start.Add(time.Duration(s.ahead.Load())) }
@@ -69,6 +84,7 @@ func newSessionSite(t *testing.T, st fsm.Stickiness, more ...func(*fsm.Service))
 	for _, change := range more {
 		change(&service)
 	}
+	c.Must(fsm.InitCluster{ID: "01TESTCLUSTER"}, fsm.RaiseLevel{To: level})
 	c.Group("web", &service)
 	c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: firstKey.Key[:]}))
 
@@ -76,8 +92,6 @@ func newSessionSite(t *testing.T, st fsm.Stickiness, more ...func(*fsm.Service))
 	t.Cleanup(m.Close)
 	s.recorder = session.NewManager(c, nil)
 	s.fleet = newFleetOf(t, c, withConfig(func(cfg *proxy.Config) { cfg.Sessions = steppedSessions{m, s} }))
-	s.script("b", respondsAsAsked)
-	s.Must(fsm.InitCluster{ID: "01TESTCLUSTER"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	return s
 }
 
@@ -327,23 +341,6 @@ func TestANodeThatIsBehindEndsNoSession(t *testing.T) {
 			t.Error("the session was replaced")
 		}
 	})
-}
-
-// Release 0.4.0 sets the bare id for one ttl, and no stamp.
-func TestAnIDWithoutAStampIsRenewed(t *testing.T) {
-	s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyShared})
-	v := s.visitor()
-	v.cookies["paceline"] = &http.Cookie{Value: "anna", Expires: s.Now().Add(time.Minute)}
-	for range 3 {
-		if id := v.get(); id != "anna" || v.cookies["paceline"].Value != "anna" {
-			t.Fatalf("the session is %q, and its cookie %v", id, v.cookies["paceline"])
-		}
-		s.pass(lifeTTL / 4)
-	}
-	v.get()
-	if r := s.ask(v.head()); len(r.Cookies()) > 0 {
-		t.Errorf("a fresh cookie is set again: %v", r.Cookies())
-	}
 }
 
 // cacheCases are headers of assets, with the Cache-Control of a response that has a new session's cookie, up to

@@ -22,17 +22,14 @@ func (f *fleet) movesOnce(cookie string) {
 // TestInstanceStopsDuringRequest: the retry goes to the session's next instance.
 func TestInstanceStopsDuringRequest(t *testing.T) {
 	f := newStickyFleet(t, sticky)
-	var requests atomic.Int32
-	cookie, _ := f.atE(func() {
+	cookie := f.atE(func() {
 		f.script("e", func(c *rawConn) {
 			if c.head() == "" {
 				return // a probe
 			}
-			if requests.Add(1) == 2 {
-				f.Drain("e", fsm.Unknown)
-				f.Report("e", fsm.Stopping, "")
-				f.sync()
-			}
+			f.Drain("e", fsm.Unknown)
+			f.Report("e", fsm.Stopping, "")
+			f.sync()
 			c.reset()
 		})
 	})
@@ -60,7 +57,7 @@ func TestDrainingInstanceFails(t *testing.T) {
 			for _, id := range []string{"b", "c", "d"} {
 				f.script(id, named(id))
 			}
-			cookie, _ := f.atE(func() { start(f) })
+			cookie := f.atE(func() { start(f) })
 			f.Drain("e", fsm.Unknown)
 			f.sync()
 			for _, lost := range []bool{true, false} {

@@ -9,7 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
-	"github.com/pacelinehq/paceline/routing/session"
 )
 
 // A request without the session cookie does not prove that the browser has none: caches remove cookies from requests for
@@ -118,11 +117,8 @@ func (s *sessionState) adoptPending(cookie []byte) bool {
 	}
 
 	if s.k.t.spec.Stickiness.Strategy != fsm.StickyTable {
-		if !session.ValidID(string(cookie)) {
-			return false
-		}
 		s.id, s.stamp, s.seal = string(cookie), stamp{}, true
-		return true
+		return s.checkID()
 	}
 
 	if s.expired != nil && !s.k.p.cfg.Cluster.Confirmed() { // that session may be alive, which assign finds out

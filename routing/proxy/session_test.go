@@ -243,20 +243,26 @@ func TestStickyDrain(t *testing.T) {
 	}
 }
 
-// atE starts an instance e, and returns the cookie of a session that the
-// cluster has placed there, and who has answered its first request.
-func (f *fleet) atE(start func()) (cookie, answered string) {
+// atE starts an instance e, and returns the cookie of an established session there.
+func (f *fleet) atE(start func()) (cookie string) {
 	f.t.Helper()
 	for range 3 { // new sessions go to the instance that has the fewest
 		f.first()
 	}
 	start()
-	r, c := f.visit("")
-	r.want(f.t, 200, "*")
-	if v, ok := f.State().Session("web", ticket(f.t, c.Value).Session); !ok || v.Instance != "e" {
-		f.t.Fatalf("the session is at %+v", v)
+
+	var key [16]byte // whose stand-in is not e, also before the plan has dropped e
+	for affinity.Rendezvous(key, []string{"b", "c", "d", "e"}, strings.Clone) == "e" {
+		key[0]++
 	}
-	return c.Value, r.body
+	f.Must(fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: key[:]}))
+	row, _ := f.State().Session("web", key)
+	if row.Instance != "e" {
+		f.t.Fatalf("the session is at %+v", row)
+	}
+	return seal(f.t, "web", firstKey, func(*session.Ticket) {}, session.Ticket{
+		Session: key, Instance: session.InstanceTag("e"), Incarnation: uint32(row.Incarnation), Expires: uint32(time.Now().Unix()) + 1800,
+	})
 }
 
 // TestStickySilent: a session whose instance does not answer is served by
@@ -267,7 +273,10 @@ func TestStickySilent(t *testing.T) {
 		s.Health = fsm.ServiceHealth{EjectFor: fsm.Duration(50 * time.Millisecond)}
 	})
 	addr := refusing(t)
-	cookie, _ := f.atE(func() { f.instance("e", addr) })
+	cookie := f.atE(func() { f.instance("e", addr) })
+	if c := f.served(cookie, 200, "*"); c != nil {
+		t.Errorf("a stand-in has set the cookie %v", c)
+	}
 	f.listenAt(addr, named("e"))
 	eventually(t, "the session is back", func() bool {
 		r, _ := f.visit(cookie)
@@ -283,8 +292,8 @@ func TestStickyEjected(t *testing.T) {
 	f := newStickyFleet(t, sticky, func(s *fsm.Service) {
 		s.Health = fsm.ServiceHealth{EjectFor: fsm.Duration(time.Minute)}
 	})
-	cookie, _ := f.atE(func() { f.instance("e", refusing(t)) })
-	f.visit(cookie) // on a busy machine, only this request finds out that it refuses connections
+	cookie := f.atE(func() { f.instance("e", refusing(t)) })
+	f.visit(cookie) // finds out that it refuses connections
 	before, others := f.p.FailuresAt("web", "e"), map[string]bool{}
 	for range 20 {
 		r, _ := f.visit(cookie)
@@ -306,25 +315,21 @@ func TestStickyRetry(t *testing.T) {
 	l, err := net.Listen("tcp", refusing(t))
 	must(t, err)
 	go func() {
-		for n := range 2 {
-			nc, err := l.Accept()
-			if err != nil {
-				return
-			}
-			c := &rawConn{Conn: nc, r: bufio.NewReader(nc)}
-			c.head()
-			if n == 1 {
-				_ = l.Close()
-			}
-			c.reset()
+		nc, err := l.Accept()
+		if err != nil {
+			return
 		}
+		c := &rawConn{Conn: nc, r: bufio.NewReader(nc)}
+		c.head()
+		_ = l.Close()
+		c.reset()
 	}()
 
-	cookie, answered := f.atE(func() { f.instance("e", l.Addr().String()) })
-	f.served(cookie, 200, "*")
-	if n := f.p.FailuresAt("web", "e"); n != 2 || answered == "e" {
-		t.Errorf("%d attempts at the session's instance in two requests; the first was answered by %s", n, answered)
+	cookie := f.atE(func() { f.instance("e", l.Addr().String()) })
+	if c := f.served(cookie, 200, "*"); c != nil {
+		t.Errorf("a stand-in has set the cookie %v", c)
 	}
+	f.wantFailures("e", 1)
 }
 
 // TestStickyRefresh: a cookie in the second half of its time is made anew.

@@ -160,9 +160,7 @@ func (x *exchange) replyTurn(response []byte) bool {
 	if x.t.shapesResponses {
 		x.shapeResponse(&c.resp)
 	}
-	if x.session.seal || x.session.hasPending {
-		x.session.setCookie(&c.resp)
-	}
+	x.session.setCookies(&c.resp)
 
 	again, err := x.to.reply(x, c, false)
 	x.err = err

@@ -3,7 +3,9 @@ package session
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/hkdf"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -72,13 +74,16 @@ type Secret struct {
 	Retired bool
 }
 
-// Keys seal and open cookies. They are immutable and safe for concurrent use.
+// Keys seal and open cookies, and sign IDs. They are immutable and safe for concurrent use.
 type Keys struct {
 	newest  uint8
 	seals   [256]cipher.AEAD
 	retired [256]bool
 	prefix  [nonceBytes - 5]byte
 	count   atomic.Uint64
+
+	idKeys [256][]byte
+	signer uint8 // the second newest key if there is one: even a node that is behind has it
 }
 
 // NewKeys takes a ring, newest first, of at least one secret.
@@ -86,7 +91,7 @@ func NewKeys(ring []Secret) (*Keys, error) {
 	if len(ring) == 0 {
 		return nil, errors.New("the key ring is empty")
 	}
-	k := &Keys{newest: ring[0].ID}
+	k := &Keys{newest: ring[0].ID, signer: ring[min(1, len(ring)-1)].ID}
 	for _, s := range ring {
 		k.retired[s.ID] = s.Retired
 		block, err := aes.NewCipher(s.Key[:])
@@ -94,6 +99,9 @@ func NewKeys(ring []Secret) (*Keys, error) {
 			return nil, err
 		}
 		if k.seals[s.ID], err = cipher.NewGCM(block); err != nil {
+			return nil, err
+		}
+		if k.idKeys[s.ID], err = hkdf.Expand(sha256.New, s.Key[:], "session id", KeyBytes); err != nil {
 			return nil, err
 		}
 	}

@@ -14,6 +14,8 @@ import (
 type uses struct {
 	keys map[[16]byte]int64  // of sticky sessions, each with its lastUse at the time of the note
 	ids  map[string]struct{} // of sessions with data
+
+	discarded map[[16]byte]struct{} // sticky sessions that no client has got
 }
 
 // Touch notes that a sticky session was used; the cluster learns it soon.
@@ -39,11 +41,18 @@ func (m *Manager) TouchData(group, id string) {
 	add(m.usesOf(group).ids, id, struct{}{}, &m.count)
 }
 
+// Discard notes that no client has got a sticky session; the cluster deletes it soon.
+func (m *Manager) Discard(group string, key [16]byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	add(m.usesOf(group).discarded, key, struct{}{}, &m.count)
+}
+
 // usesOf returns the uses of a group, with m.mu held.
 func (m *Manager) usesOf(group string) *uses {
 	u := m.used[group]
 	if u == nil {
-		u = &uses{keys: map[[16]byte]int64{}, ids: map[string]struct{}{}}
+		u = &uses{keys: map[[16]byte]int64{}, ids: map[string]struct{}{}, discarded: map[[16]byte]struct{}{}}
 		m.used[group] = u
 	}
 	return u
@@ -98,6 +107,10 @@ func (m *Manager) record(ctx context.Context) {
 			for _, key := range keys {
 				m.Touch(group, key)
 			}
+		}
+
+		for keys := range slices.Chunk(slices.Collect(maps.Keys(u.discarded)), affinity.MaxKeys) {
+			m.commit(ctx, group, affinity.DeleteSessions{Group: group, Keys: pack(keys)}) // if it fails, they expire
 		}
 	}
 }

@@ -102,7 +102,7 @@ func (s *storedCredentials) describeReset() (replaced, forUser []string) {
 		}
 	}
 
-	replaced = append(replaced, "the keys of session cookies, so sticky sessions begin anew")
+	replaced = append(replaced, "the keys of session cookies, so all sessions begin anew")
 
 	switch {
 	case s.acme.Configured && !s.acme.Paused:

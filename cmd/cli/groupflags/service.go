@@ -40,7 +40,7 @@ func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.Text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
 	f.Duration(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
-	f.Text(cmd, "session-cookie", "service.stickiness.cookieName", "name of the session cookie, such as shop_session (default: paceline, or paceline_GROUP if another group on the host uses that)")
+	f.Text(cmd, "session-cookie", "service.stickiness.cookieName", "name of the session cookie, such as shop_session; a sticky session adds .sticky to it (default: paceline, or paceline_GROUP if another group on the host uses that)")
 	f.Text(cmd, "session-same-site", "service.stickiness.sameSite", "SameSite attribute of the session cookie: lax (the default), strict, or none for a site that others embed")
 	errorPageField(cmd, f)
 	shardRouteFields(cmd, f)

@@ -1,0 +1,172 @@
+package proxy_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+var shared = fsm.Stickiness{Strategy: fsm.StickyShared}
+
+// withCookie returns a visitor who has a cookie already.
+func (s *sessionSite) withCookie(name, value string) *visitor {
+	v := s.visitor()
+	v.cookies[name] = &http.Cookie{Value: value, Expires: s.Now().Add(100 * lifeTTL)}
+	return v
+}
+
+func TestNoClientChoosesItsID(t *testing.T) {
+	for _, strategy := range []string{fsm.StickyShared, fsm.StickyHash} {
+		s := newSessionSite(t, fsm.Stickiness{Strategy: strategy})
+		if strategy == fsm.StickyShared {
+			s.putData("anna", 0)
+		}
+		v := s.visitor()
+		issued := v.get()
+		stamp := "; paceline.expires=" + v.cookies["paceline.expires"].Value
+
+		for _, c := range []struct{ name, id, more string }{
+			{"paceline", "anna", ""},
+			{"paceline", "anna", stamp},
+			{"paceline", "01" + strings.Repeat("5a", 15), ""},
+			{"paceline.new", "anna", ""},
+		} {
+			if got := s.visitor().get("Cookie: " + c.name + "=" + c.id + c.more); got == c.id || len(got) != len(issued) {
+				t.Errorf("%s: %v has got the session %q", strategy, c, got)
+			}
+		}
+		if n := s.p.Event("web", "bad_cookie"); n != 3 {
+			t.Errorf("%s: %d cookies count as refused", strategy, n)
+		}
+		if s.withCookie("paceline", issued).get() != issued {
+			t.Errorf("%s: an issued ID needs its stamp", strategy)
+		}
+	}
+}
+
+func TestAProgramSetsAnID(t *testing.T) {
+	for _, c := range []struct {
+		name, header, field string
+		isFirst, isAccepted bool
+	}{
+		{"a login", "X-Page: 1", "paceline=anna; Max-Age=60", false, true},
+		{"in quotes", "X-Page: 1", `paceline="anna"`, false, true},
+		{"the last field", "X-Page: 1", "paceline=; Max-Age=0|Set-Cookie: paceline=anna", false, true},
+		{"beside a pending cookie", "Sec-Fetch-Dest: image", "paceline=anna", true, true},
+		{"in the first response", "X-Page: 1", "paceline=anna", true, false},
+		{"a deletion", "X-Page: 1", "paceline=anna; Max-Age=0", false, false},
+		{"a deletion by date", "X-Page: 1", "paceline=anna; Expires=Thu, 01 Jan 1970 00:00:01 GMT", false, false},
+	} {
+		s := newSessionSite(t, shared)
+		v := s.visitor()
+		if !c.isFirst {
+			v.get()
+		}
+		v.get(c.header, "X-Respond: Set-Cookie: "+c.field)
+
+		got := s.withCookie("paceline", "anna").get("Cookie: paceline.expires=" + v.cookies["paceline.expires"].Value)
+		if (got == "anna") != c.isAccepted {
+			t.Errorf("%s: the session is %s", c.name, got)
+		}
+	}
+}
+
+func TestAnIDInUseOutlivesItsKey(t *testing.T) {
+	s := newSessionSite(t, shared)
+	v := s.visitor()
+	id := v.get()
+	for range 4 {
+		s.rotateKeys(10)
+		s.pass(lifeTTL * 3 / 4)
+		if got := v.get(); got != id {
+			t.Fatalf("session %s has become %s", id, got)
+		}
+	}
+}
+
+func TestAnUnconfirmedNodeDoesNotReplaceACookieThatItRefuses(t *testing.T) {
+	s := newSessionSite(t, shared)
+	s.Unconfirmed.Store(true)
+	v := s.withCookie("paceline", "anna")
+	if id := v.get(); id == "anna" || v.cookies["paceline"].Value != "anna" {
+		t.Errorf("the session is %s, and the cookie %v", id, v.cookies["paceline"])
+	}
+}
+
+func TestUnsignedIDsSurviveTheUpgrade(t *testing.T) {
+	s := newSessionSiteAt(t, fsm.LevelProducts, shared)
+	s.script("b", respondsAsAsked)
+	s.putData("cart", 10*lifeTTL)
+	anna := s.withCookie("paceline", "anna")
+	if id, stamp := anna.get(), anna.cookies["paceline.expires"].Value; id != "anna" || strings.Contains(stamp, ".") {
+		t.Fatalf("at level 16 the session is %s, with the stamp %s", id, stamp)
+	}
+
+	s.pass(time.Minute)
+	s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+	s.pass(time.Minute)
+	s.putData("later", 10*lifeTTL)
+	for range 3 {
+		if id := anna.get(); id != "anna" {
+			t.Fatalf("a session in use has become %s", id)
+		}
+		s.pass(lifeTTL * 3 / 4)
+	}
+
+	for id, isAccepted := range map[string]bool{"anna": false, "later": false, "cart": true} {
+		if got := s.withCookie("paceline", id).get(); (got == id) != isAccepted {
+			t.Errorf("after the ttl, the bare ID %s gets the session %s", id, got)
+		}
+	}
+
+	s.Group("newer", &fsm.Service{Hosts: []string{"b.test"}, Stickiness: shared})
+	if _, hadUnsigned := s.State().UnsignedIDsUntil("newer"); hadUnsigned {
+		t.Error("a group from after the upgrade accepts unsigned IDs")
+	}
+}
+
+func TestAStickyCookieLeavesTheProgramsCookieAlone(t *testing.T) {
+	for _, name := range []string{"JSESSIONID", "paceline"} {
+		for _, isLoginFirst := range []bool{true, false} {
+			s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: name})
+			v := s.visitor()
+			if !isLoginFirst {
+				v.get()
+			}
+			if name == "JSESSIONID" && v.cookies[name] != nil {
+				t.Errorf("the program gets a ticket as its %s", name)
+			}
+
+			id := v.get("X-Respond: Set-Cookie: " + name + "=login; Max-Age=86400")
+			for range 3 {
+				if got := v.get(); got != id || v.cookies[name].Value != "login" {
+					t.Fatalf("%s: session %s has become %s, and the login %v", name, id, got, v.cookies[name])
+				}
+				s.pass(lifeTTL * 3 / 4)
+			}
+			if n := s.p.Event("web", "bad_cookie"); n != 0 {
+				t.Errorf("%s: %d cookies count as refused", name, n)
+			}
+		}
+	}
+}
+
+func TestAStickyCookieIsRenamedAfterTheUpgrade(t *testing.T) {
+	s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+	s.script("b", respondsAsAsked)
+	v := s.visitor()
+	id := v.get()
+	if len(v.cookies) != 1 || v.cookies["till"] == nil {
+		t.Fatalf("at level 16 the cookies are %v", v.cookies)
+	}
+
+	s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+	got := v.get()
+	delete(v.cookies, "till")
+	if got != id || v.get() != id {
+		t.Errorf("session %s has become %s, with the cookies %v", id, got, v.cookies)
+	}
+}
