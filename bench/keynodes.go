@@ -132,7 +132,7 @@ func (k *keyNodes) putKeyspace(ctx context.Context, path string, replicas int) e
 		if last = k.call(ctx, http.MethodGet, "/v1/nodes", nil, &nodes); last != nil || len(nodes.Items) < replicas {
 			return false
 		}
-		last = k.call(ctx, http.MethodPut, path, map[string]int{"replicas": replicas}, nil)
+		last = k.call(ctx, http.MethodPut, path, map[string]int{"replicas": replicas, "shards": keyspaceShards}, nil)
 		return last == nil
 	})
 	return errors.Join(err, last)

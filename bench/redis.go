@@ -55,7 +55,7 @@ func runRedis(ctx context.Context, args []string) error {
 		defer s.stop()
 	}
 	create := func() bool {
-		return exec.CommandContext(ctx, *binary, "keyspace", "create", "default", "--in-memory", "--replicas", "1", "--endpoint", at(0)).Run() == nil
+		return exec.CommandContext(ctx, *binary, "keyspace", "create", "default", "--shards", "1024", "--in-memory", "--replicas", "1", "--endpoint", at(0)).Run() == nil
 	}
 	if err := poll(ctx, 50*time.Millisecond, create); err != nil {
 		return fmt.Errorf("create a keyspace: %w", err)

@@ -77,7 +77,7 @@ func TestRestoreThatFailsLosesNothing(t *testing.T) {
 	t.Parallel()
 	full(t)
 	f := redisFleet(t, 1, "--store-memory", "8")
-	f.keyspace(fsm.Keyspace{Name: "default"})
+	f.keyspace(fsm.Keyspace{Name: "default", Shards: 1024})
 	f.setKeys(5000, 1000)
 
 	d := newDrill(f)
@@ -152,7 +152,7 @@ func TestMeasureBackup(t *testing.T) {
 
 func measureBackup(t *testing.T, keys int) (took [2]time.Duration) {
 	old := redisFleet(t, 3)
-	old.keyspace(fsm.Keyspace{Name: "default"})
+	old.keyspace(fsm.Keyspace{Name: "default", Shards: 1024})
 	old.setKeys(keys, 100)
 
 	d := newDrill(old)

@@ -90,14 +90,18 @@ type Keyspace struct {
 	// Replication is "primary" (the default: one replica of each shard accepts writes) or "multi" (all replicas accept
 	// writes, and the last write wins).
 	Replication string `json:"replication,omitempty"`
+	// Transactions says what happens to a Redis MULTI or MSET that spans shards: "atomic" (the default for a new keyspace)
+	// refuses it, and "per-shard" runs each shard's part separately. If it is omitted, the keyspace keeps its setting.
+	// Responses omit "per-shard".
+	Transactions string `json:"transactions,omitempty"`
 	// Database is the number by which Redis clients select the keyspace, 1 to 255. Only admins may change it. If it is
 	// omitted, the keyspace keeps its number; 0 removes it.
 	Database *int `json:"database,omitempty"`
 	// Strategy is the partitioning strategy: "hash" (the default), "range" or "directory".
 	Strategy string `json:"strategy,omitempty"`
-	// Shards is the number of shards: 1 to 16384, 1024 by default. A range keyspace has one more shard than it has Splits.
-	// With 1, every Redis transaction is atomic. Owners that map keys with the Go package of release 0.3.0 or earlier
-	// need a power of two.
+	// Shards is the number of shards: 1 to 16384; by default 1024, or 1 for the keyspace "default" and for one that is
+	// created with a Database. A range keyspace has one more shard than it has Splits. Owners that map keys with the Go
+	// package of release 0.3.0 or earlier need a power of two.
 	Shards int `json:"shards,omitempty"`
 	// FirstShards is the number of shards before the first split; 0 if there was none. It is ignored in requests.
 	FirstShards int `json:"firstShards,omitempty"`
@@ -186,6 +190,9 @@ func (k Keyspace) withDefaults() Keyspace {
 	if k.Replication == Primary {
 		k.Replication = "" // as it was before there was another one
 	}
+	if k.Transactions == PerShard {
+		k.Transactions = ""
+	}
 	if k.Eviction == NoEviction {
 		k.Eviction = ""
 	}
@@ -254,6 +261,7 @@ func (k *Keyspace) validateAt(level int) error {
 	d.checkMemory(&f)
 	d.checkDurable(&f)
 	d.validateDatabase(&f)
+	d.validateTransactions(&f)
 	return f.err("keyspace", k.Name)
 }
 
@@ -357,7 +365,7 @@ func (k *Keyspace) Compare(a, b string) int {
 }
 
 // PutKeyspace creates a keyspace, or changes its placement, its release timeout, its quota, its
-// eviction, the names of its shards and whether it is frozen. Only [BeginReshard] and [SplitShards] change how its keys are divided.
+// eviction, its transactions, the names of its shards and whether it is frozen. Only [BeginReshard] and [SplitShards] change how its keys are divided.
 type PutKeyspace struct {
 	Keyspace   Keyspace `json:"keyspace"`
 	IfRevision *uint64  `json:"ifRevision,omitempty"`
@@ -383,6 +391,9 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	} else if k.IsStored() && k.Replicas == 0 {
 		k.Replicas = min(usualReplicas, max(1, tx.Nodes.Len()))
 		k.Grows = k.Replicas < usualReplicas && tx.Level() >= LevelKinds
+	}
+	if !exists && tx.Level() >= LevelDefaults {
+		k.setRedisDefaults()
 	}
 	k = k.withDefaults()
 	if len(k.ShardNames) == 0 {
@@ -458,6 +469,7 @@ func (tx *Tx) checkOwners(group string) error {
 // keepDivision fills in what a description leaves out of an existing keyspace.
 func (k *Keyspace) keepDivision(old *Keyspace) {
 	k.Replication = cmp.Or(k.Replication, old.Replication)
+	k.Transactions = cmp.Or(k.Transactions, old.Transactions)
 	k.Strategy, k.Owners, k.Numeric = cmp.Or(k.Strategy, old.Strategy), cmp.Or(k.Owners, old.Owners), k.Numeric || old.Numeric
 	k.InMemory = k.InMemory || old.InMemory
 	k.Grows = old.Grows && (k.Replicas == 0 || k.Replicas == old.Replicas) && (k.MinInSync == 0 || k.MinInSync == old.MinInSync)
@@ -502,10 +514,10 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 		return nil, err
 	}
 	k.ID, k.CreatedAt, k.UpdatedAt, k.Revision = old.ID, old.CreatedAt, old.UpdatedAt, old.Revision
-	sameDatabase := k.DatabaseNumber() == old.DatabaseNumber()
+	sameForRedis := k.DatabaseNumber() == old.DatabaseNumber() && k.Transactions == old.Transactions
 	sameMemory := k.QuotaMiB == old.QuotaMiB && k.Eviction == old.Eviction
 	sameNames := maps.Equal(k.ShardNames, old.ShardNames)
-	if sameDatabase && sameMemory && sameNames && k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.AlarmsPaused == old.AlarmsPaused && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
+	if sameForRedis && sameMemory && sameNames && k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.AlarmsPaused == old.AlarmsPaused && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
 		return old, nil
 	}
 	k.UpdatedAt = tx.Meta.Time

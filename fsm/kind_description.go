@@ -90,13 +90,16 @@ func exportPolicy(_ *State, p *Policy, describe func(*Policy) map[string]any) ma
 	return d
 }
 
-func exportKeyspace(_ *State, k *Keyspace, describe func(*Keyspace) map[string]any) map[string]any {
+func exportKeyspace(s *State, k *Keyspace, describe func(*Keyspace) map[string]any) map[string]any {
 	d := describe(k)
 	if k.IsResharding() {
 		d = describe(k.WithLayout(*k.Reshard.To))
 	}
 	omit(d, "replicas", k.Grows)
 	omit(d, "minInSync", k.Grows)
+	if k.ServesRedis() && !k.IsAtomic() && s.Level() >= LevelDefaults { // or another cluster would create it as atomic
+		d["transactions"] = PerShard
+	}
 	return d
 }
 

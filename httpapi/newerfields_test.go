@@ -71,7 +71,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Policy{}, "groups/shop/policies/b", "policy shop/b", `{"type":"predictive","metric":"twice","formula":"2 * cpu","target":50,"above":3}`},
 	{fsm.Policy{}, "groups/shop/policies/c", "policy shop/c", `{"type":"schedule","schedule":{"cron":"0 8 * * *","timeZone":"UTC","duration":"1h","floor":2,"ceiling":4}}`},
 	{fsm.Cron{}, "groups/web/crons/sweep", "cron web/sweep", `{"at":"0 3 * * *","timeZone":"UTC","command":["@sample"],"resources":{"cpu":1},"timeout":"1m","deadline":"5m","overlap":true,"paused":true}`},
-	{fsm.Keyspace{}, "keyspaces/a", "keyspace a", `{"inMemory":true,"quotaMiB":9,"eviction":"allkeys-random","database":3,"placement":"ring","frozen":true,"shards":16}`},
+	{fsm.Keyspace{}, "keyspaces/a", "keyspace a", `{"inMemory":true,"quotaMiB":9,"eviction":"allkeys-random","database":3,"placement":"ring","frozen":true,"shards":16,"transactions":"atomic"}`},
 	{fsm.Keyspace{}, "keyspaces/b", "keyspace b", `{"replication":"multi","strategy":"range","splits":["5"],"numeric":true}`},
 	{fsm.Keyspace{}, "keyspaces/c", "keyspace c", `{"owners":"web","releaseTimeout":"7s","strategy":"directory","directory":{"x":1},"shardNames":{"eu":1},"shards":16}`},
 	{fsm.NodePool{}, "pools/workers", "pool workers", `{"provider":"command","params":{"size":"s"},"min":1,"max":5,"resources":{"cpu":4,"memoryMiB":8192},"zones":["a"],

@@ -22,7 +22,7 @@ import (
 // TestClients writes and reads with go-redis through one node, and as a cluster client, while a fourth node joins
 // and one is killed.
 func TestClients(t *testing.T) {
-	nodes := start(t, 3)
+	nodes := startSharded(t, 3)
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{
 		fmt.Sprintf("127.0.0.1:%d", nodes[0].Base+6), fmt.Sprintf("127.0.0.1:%d", nodes[1].Base+6),
 	}})
@@ -80,7 +80,7 @@ func TestLocks(t *testing.T) {
 	if tier.Includes(tier.Nightly) {
 		faults, goal = 40, 10_000
 	}
-	nodes := start(t, 3)
+	nodes := startSharded(t, 3)
 	locks := make([]lock, 20)
 	var taken, failed atomic.Int64
 	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)

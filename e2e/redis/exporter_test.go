@@ -15,7 +15,7 @@ import (
 func TestPrometheusExporter(t *testing.T) {
 	needPackages(t, "prometheus-redis-exporter")
 	nodes := start(t, 3) // it writes one key
-	nodes[0].run("keyspace", "create", "cache", "--shards", "16", "--database", "2")
+	nodes[0].run("keyspace", "create", "cache", "--database", "2")
 
 	c := connect(t, nodes[0].Base+5, 0)
 	for i := range 99 {

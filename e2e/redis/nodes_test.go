@@ -61,6 +61,14 @@ func start(t *testing.T, count int) []*node {
 	return nodes
 }
 
+// startSharded is start for a default keyspace that is spread over the nodes, and divides transactions.
+func startSharded(t *testing.T, count int) []*node {
+	nodes := start(t, count)
+	nodes[0].reshard(16)
+	nodes[0].run("keyspace", "update", "default", "--transactions", "per-shard")
+	return nodes
+}
+
 // admit starts another node, which joins through this one.
 func (n *node) admit(name string) {
 	n.cluster.StartNode(binary, name, "--open-api", "--join", n.Gossip())

@@ -16,7 +16,7 @@ func TestTransactionsAndMessagesAcrossNodes(t *testing.T) {
 	ctx, nodes := t.Context(), start(t, 3)
 	eventually(t, "creating the keyspace", func() error {
 		address := fmt.Sprintf("http://127.0.0.1:%d", nodes[0].Base)
-		out, err := exec.Command(binary, "keyspace", "create", "bank", "--shards", "1", "--database", "1", "--endpoint", address).CombinedOutput()
+		out, err := exec.Command(binary, "keyspace", "create", "bank", "--database", "1", "--endpoint", address).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}

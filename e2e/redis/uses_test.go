@@ -32,13 +32,23 @@ func connect(t *testing.T, port, database int) *redis.Client {
 
 // TestUses runs each use against redis-server, where it must work, and against a cluster of three nodes.
 func TestUses(t *testing.T) {
-	nodes := start(t, 3)
-	nodes[0].run("keyspace", "create", "one", "--shards", "16", "--database", "1")
-	paceline := server{port: nodes[0].Base + 5, otherPort: nodes[1].Base + 5, clusterPort: nodes[0].Base + 6}
+	onNodes := func(t *testing.T, nodes []*node) {
+		paceline := server{port: nodes[0].Base + 5, otherPort: nodes[1].Base + 5, clusterPort: nodes[0].Base + 6}
+		runUses(t, paceline, func(u use) string { return u.failure })
+	}
 
 	t.Run("paceline", func(t *testing.T) {
 		t.Parallel()
-		runUses(t, paceline, func(u use) string { return u.failure })
+		nodes := start(t, 3)
+		nodes[0].run("keyspace", "create", "one", "--database", "1")
+		onNodes(t, nodes)
+	})
+	t.Run("paceline-sharded", func(t *testing.T) {
+		tier.Require(t, tier.Nightly)
+		t.Parallel()
+		nodes := startSharded(t, 3)
+		nodes[0].run("keyspace", "create", "one", "--database", "1", "--shards", "16", "--transactions", "per-shard")
+		onNodes(t, nodes)
 	})
 	t.Run("redis-server", func(t *testing.T) {
 		tier.Require(t, tier.Nightly) // it checks the uses, and not Paceline

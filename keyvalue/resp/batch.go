@@ -10,8 +10,6 @@ import (
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
-const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
-
 // batch is what the store carries out together.
 type batch struct {
 	commands []store.Command
@@ -51,19 +49,19 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 	if isScript(cmd.name) {
 		c.s.cfg.Commands.scripts.remember(args[1])
 	}
-	if !c.batch.add(k, cmd, args, keys, shards) {
-		c.refuse(ctx, crossSlot)
+	if refusal := c.batch.add(k, cmd, args, keys, shards); refusal != "" {
+		c.refuse(ctx, "%s", refusal)
 	}
 }
 
-// add appends a client's command, whose keys are in the given shards. It returns false if they must be in one, and are not.
-func (b *batch) add(k *fsm.Keyspace, cmd *command, args, keys [][]byte, shards []int) bool {
+// add appends a client's command, whose keys are in the given shards. If they are too far apart, it returns the error.
+func (b *batch) add(k *fsm.Keyspace, cmd *command, args, keys [][]byte, shards []int) (refusal string) {
+	if refusal := commandRefusal(k, cmd, keys, shards); refusal != "" {
+		return refusal
+	}
 	if cmd.merge != nil {
 		b.split(k, cmd, args, shards)
-		return true
-	}
-	if slices.ContainsFunc(shards, func(shard int) bool { return shard != shards[0] }) {
-		return false
+		return ""
 	}
 
 	one := store.Command{Keyspace: k.ID, Text: Encode(cmd.name, args[1:]...), Reads: cmd.reads}
@@ -75,7 +73,7 @@ func (b *batch) add(k *fsm.Keyspace, cmd *command, args, keys [][]byte, shards [
 	}
 	b.commands = append(b.commands, one)
 	b.parts = append(b.parts, part{commands: 1})
-	return true
+	return ""
 }
 
 // split makes a command for each shard of the keys.

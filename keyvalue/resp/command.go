@@ -22,6 +22,8 @@ type command struct {
 	first, last, step int
 	// reads is set if the command changes nothing.
 	reads bool
+	// isAtomic is set if clients expect the command to be atomic, so that only a keyspace that has opted out divides it.
+	isAtomic bool
 	// merge joins the answers when the keys are in several shards; nil if they must be in one.
 	merge func(b []byte, answers [][]byte) []byte
 	run   func(x *exec)

@@ -14,9 +14,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-// defaultKeyspace is that of clients which name none. Their first command makes it.
-const defaultKeyspace = "default"
-
 // redisVersion is the version whose commands the server has. Clients ask for it.
 const redisVersion = "7.0.0"
 
@@ -156,7 +153,7 @@ func hello(c *client, ctx context.Context, args [][]byte) {
 
 // auth admits a client: AUTH [keyspace] token.
 func auth(c *client, ctx context.Context, args [][]byte) {
-	user := defaultKeyspace
+	user := fsm.DefaultKeyspace
 	if len(args) == 3 {
 		user = string(args[1])
 	}
@@ -178,7 +175,7 @@ func (c *client) authorize(ctx context.Context, user, token string) bool {
 		c.fail("ERR %v", err)
 		return false
 	}
-	if user != defaultKeyspace {
+	if user != fsm.DefaultKeyspace {
 		if _, err := c.s.cfg.Store.Keyspace(ctx, user); err != nil {
 			c.setRights(nil) // or its next commands would go to another keyspace
 			c.fail("WRONGPASS the username must be a keyspace: %v", err)
@@ -277,8 +274,9 @@ func (c *client) row(ctx context.Context) *fsm.Keyspace {
 		if err == nil {
 			return k
 		}
-		if c.keyspace == defaultKeyspace && fsm.KindOf(err) == fsm.NotFound {
-			_, err = c.s.cfg.Cluster.Propose(fsm.WithActor(ctx, "redis"), fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: defaultKeyspace}, IfRevision: new(uint64)})
+		if c.keyspace == fsm.DefaultKeyspace && fsm.KindOf(err) == fsm.NotFound {
+			first := fsm.Keyspace{Name: fsm.DefaultKeyspace, Shards: 1} // also before the feature level that makes it the default
+			_, err = c.s.cfg.Cluster.Propose(fsm.WithActor(ctx, "redis"), fsm.PutKeyspace{Keyspace: first, IfRevision: new(uint64)})
 			if err == nil || fsm.KindOf(err) == fsm.Conflict { // another client was first
 				continue
 			}

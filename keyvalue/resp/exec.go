@@ -189,8 +189,7 @@ func (c *client) guard(p *plan, k *fsm.Keyspace, w *watches) (ok bool) {
 		}
 	}
 	if len(shards) > 1 {
-		c.fail("CROSSSLOT Keys in request don't hash to the same slot: a transaction with WATCH must stay in one shard, so nothing was executed; " +
-			"give its keys a common {tag}, or use a keyspace with --shards 1")
+		c.fail("%s", crossSlot(k))
 		return false
 	}
 
@@ -233,6 +232,10 @@ func (c *client) runBlocks(ctx context.Context, p *plan, k *fsm.Keyspace) (answe
 // sendBlocks runs commands of a plan, and records the outcome there. The answers count only if all blocks have succeeded.
 func (c *client) sendBlocks(ctx context.Context, p *plan, k *fsm.Keyspace, list []store.Command) []store.Answer {
 	blocks := divide(k, list)
+	if refusal := transactionRefusal(k, list, blocks); refusal != "" {
+		p.failures = append(p.failures, errorAnswer(refusal))
+		return nil
+	}
 	if p.watched != nil {
 		blocks = append(blocks, &block{})[:1] // there may be no command
 		blocks[0].key = p.watchedKey
@@ -257,8 +260,8 @@ func (c *client) sendBlocks(ctx context.Context, p *plan, k *fsm.Keyspace, list 
 	switch {
 	case err != nil:
 		p.failures = append(p.failures, store.Answer{Err: err})
-	case again.hasRefusals:
-		p.failures = append(p.failures, crossSlotAnswer())
+	case again.refusal != "":
+		p.failures = append(p.failures, errorAnswer(again.refusal))
 	default:
 		results := c.sendBlocks(ctx, p, again.keyspace, again.commands)
 		if len(p.failures) == 0 {

@@ -86,7 +86,7 @@ func TestFailuresInSomeShards(t *testing.T) {
 		{"MGET a b", faults{"b": refused}, "-CLUSTERDOWN no leader", `"1" "1"`},
 		{"EXISTS a b", faults{"b": refused}, "-CLUSTERDOWN no leader", `"1" "1"`},
 	} {
-		inCluster(t, func(t *testing.T, p *ports) {
+		inManyShards(t, func(t *testing.T, p *ports) {
 			exchange(t, p, "MSET a 1 b 1", "+OK")
 			p.faults.fault = func(command store.Command) *store.Answer { return c.faults[command.Key] }
 			exchange(t, p, c.command+"\nPING", c.want+" +PONG")
@@ -108,7 +108,7 @@ func TestFlushThatFails(t *testing.T) {
 		"in no shard, ever": {func(_, _ int) bool { return false }, "+OK :0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, func(t *testing.T, p *ports) {
+			inManyShards(t, func(t *testing.T, p *ports) {
 				exchange(t, p, "MSET a 1 b 1", "+OK")
 				round := 0
 				p.faults.fault = func(command store.Command) *store.Answer {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -13,11 +14,14 @@ import (
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
-// One step of FLUSHDB deletes so many values, with keys of so many bytes.
+// One step of FLUSHDB, KEYS or SCAN visits so many keys of a shard, with so many bytes.
 const (
-	maxFlushed      = 10_000
-	maxFlushedBytes = 1 << 20
+	maxVisited      = 10_000
+	maxVisitedBytes = 1 << 20
 )
+
+// maxListedBytes bounds the keys in a response to KEYS or SCAN. It is checked after each step.
+const maxListedBytes = 256 << 20
 
 // shardCommands work on a whole shard. Clients do not know them.
 var shardCommands = []command{
@@ -26,16 +30,33 @@ var shardCommands = []command{
 	{name: "shard.flush", run: shardFlush},
 }
 
+// shardKeys responds to `shard.keys PATTERN FROM` with the list of the matching keys from a key on. If it has stopped before
+// the end of the shard, the next key follows the list. Without FROM, as release 0.8.0 sends it, it does not stop.
 func shardKeys(x *exec) {
-	n := 0
-	var list []byte
-	x.Scan("", func(e *store.Entry) bool {
+	isPaged := len(x.args) > 1
+	from := ""
+	if isPaged {
+		from = x.args[1]
+	}
+
+	var list, next []byte
+	found, visited, bytes := 0, 0, 0
+	x.Scan(from, func(e *store.Entry) bool {
+		isFull := visited >= maxVisited || bytes >= maxVisitedBytes
+		if isPaged && isFull {
+			next = redcon.AppendBulkString(nil, e.Key)
+			return false
+		}
+
+		visited++
+		bytes += len(e.Key)
 		if matches(x.args[0], e.Key) {
-			n, list = n+1, redcon.AppendBulkString(list, e.Key)
+			found++
+			list = redcon.AppendBulkString(list, e.Key)
 		}
 		return true
 	})
-	x.out = append(redcon.AppendArray(x.out, n), list...)
+	x.out = slices.Concat(redcon.AppendArray(x.out, found), list, next)
 }
 
 func shardFlush(x *exec) {
@@ -43,7 +64,7 @@ func shardFlush(x *exec) {
 	bytes := 0
 	x.Scan("", func(e *store.Entry) bool {
 		keys, bytes = append(keys, e.Key), bytes+len(e.Key)
-		return len(keys) < maxFlushed && bytes < maxFlushedBytes
+		return len(keys) < maxVisited && bytes < maxVisitedBytes
 	})
 	for _, key := range keys {
 		x.Delete(key)
@@ -59,21 +80,25 @@ func shardRange(from, to int) (shards []int) {
 	return shards
 }
 
-// doInShards has a command carried out in some shards.
-func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, shards []int, name string, args ...[]byte) []store.Answer {
-	var list []store.Command
+// shardCommand returns a command for a whole shard.
+func shardCommand(k *fsm.Keyspace, shard int, name string, args ...[]byte) store.Command {
+	return pinned(store.Command{Keyspace: k.ID, Shard: shard, Text: Encode(name, args...), Reads: commands[name].reads}, k)
+}
+
+// inShards returns the same command for each of some shards.
+func inShards(k *fsm.Keyspace, shards []int, name string, args ...[]byte) (list []store.Command) {
 	for _, n := range shards {
-		list = append(list, pinned(store.Command{Keyspace: k.ID, Shard: n, Text: Encode(name, args...), Reads: commands[name].reads}, k))
+		list = append(list, shardCommand(k, n, name, args...))
 	}
-	return c.s.cfg.Store.Do(ctx, c.keyspace, list...)
+	return list
 }
 
 // errOutdated says that the layout has changed during a read of several shards.
 var errOutdated = errors.New("the keyspace was resharded")
 
-// eachShard returns the answers of some shards to a command that reads.
-func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, shards []int, name string, args ...[]byte) ([][]byte, error) {
-	answers := c.doInShards(ctx, k, shards, name, args...)
+// readShards returns the answers to commands that read whole shards.
+func (c *client) readShards(ctx context.Context, list []store.Command) ([][]byte, error) {
+	answers := c.s.cfg.Store.Do(ctx, c.keyspace, list...)
 	for _, a := range answers {
 		if a.IsOutdated {
 			return nil, errOutdated
@@ -102,29 +127,62 @@ func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error
 
 func (c *client) keys(ctx context.Context, args [][]byte) {
 	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		answers, err := c.eachShard(ctx, k, shardRange(0, k.Shards), "shard.keys", args[1])
+		var found keyList
+		err := c.listKeys(ctx, k, shardRange(0, k.Shards), args[1], &found)
 		if err == nil {
-			c.out = appendLists(c.out, answers)
+			c.out = found.appendTo(c.out)
 		}
 		return err
 	})
 }
 
-// appendLists appends several lists as one.
-func appendLists(b []byte, lists [][]byte) []byte {
-	n := 0
-	var items []byte
-	for _, l := range lists {
-		_, r := redcon.ReadNextRESP(l)
-		n += r.Count
-		items = append(items, r.Data...)
+// keyList is the keys for a response to KEYS or SCAN.
+type keyList struct {
+	pages        [][]byte // encoded keys
+	count, bytes int
+}
+
+func (l *keyList) add(page redcon.RESP) {
+	l.pages = append(l.pages, page.Data)
+	l.count += page.Count
+	l.bytes += len(page.Data)
+}
+
+func (l *keyList) appendTo(b []byte) []byte {
+	b = slices.Grow(redcon.AppendArray(b, l.count), l.bytes)
+	for _, page := range l.pages {
+		b = append(b, page...)
 	}
-	return append(redcon.AppendArray(b, n), items...)
+	return b
+}
+
+// listKeys adds the matching keys of some shards to a list. It reads a large shard in several steps.
+func (c *client) listKeys(ctx context.Context, k *fsm.Keyspace, shards []int, pattern []byte, found *keyList) error {
+	for steps := inShards(k, shards, "shard.keys", pattern, nil); len(steps) > 0; {
+		answers, err := c.readShards(ctx, steps)
+		if err != nil {
+			return err
+		}
+
+		var more []store.Command
+		for i, a := range answers {
+			end, page := redcon.ReadNextRESP(a)
+			found.add(page)
+			if _, next := redcon.ReadNextRESP(a[end:]); next.Exists() {
+				more = append(more, shardCommand(k, steps[i].Shard, "shard.keys", pattern, next.Data))
+			}
+		}
+		if found.bytes > maxListedBytes {
+			return fmt.Errorf("the matching keys take more than %d MiB; use a narrower pattern, or SCAN a keyspace with more shards", maxListedBytes>>20)
+		}
+		steps = more
+	}
+	return nil
 }
 
 func (c *client) size(ctx context.Context, _ [][]byte) {
 	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		answers, err := c.eachShard(ctx, k, c.countedShards(ctx, k), "shard.size")
+		answers, err := c.readShards(ctx, inShards(k, c.countedShards(ctx, k), "shard.size"))
 		if err == nil {
 			c.out = sum(c.out, answers)
 		}
@@ -144,7 +202,7 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 
 	hasDeleted := false
 	for more := true; more; {
-		answers := c.doInShards(ctx, k, shardRange(0, k.Shards), "shard.flush")
+		answers := c.s.cfg.Store.Do(ctx, c.keyspace, inShards(k, shardRange(0, k.Shards), "shard.flush")...)
 		more = slices.ContainsFunc(answers, hasFlushedKeys)
 		hasDeleted = hasDeleted || more
 
@@ -201,19 +259,14 @@ func (c *client) scan(ctx context.Context, args [][]byte) {
 	}
 
 	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		at, found := shardAtCursor(k, cursor), int64(0)
-		var lists [][]byte
-		for step := 1; at < k.Shards && found < count && strings; step = min(2*step, 64) {
+		at := shardAtCursor(k, cursor)
+		var found keyList
+		for step := 1; at < k.Shards && int64(found.count) < count && strings; step = min(2*step, 64) {
 			to := min(at+step, k.Shards)
-			answers, err := c.eachShard(ctx, k, shardRange(at, to), "shard.keys", []byte(pattern))
-			if err != nil {
+			if err := c.listKeys(ctx, k, shardRange(at, to), []byte(pattern), &found); err != nil {
 				return err
 			}
-			for _, a := range answers {
-				_, r := redcon.ReadNextRESP(a)
-				found += int64(r.Count)
-			}
-			lists, at = append(lists, answers...), to
+			at = to
 		}
 
 		next := int64(0)
@@ -221,7 +274,7 @@ func (c *client) scan(ctx context.Context, args [][]byte) {
 			next = cursorAt(k, at)
 		}
 		c.out = redcon.AppendBulkInt(redcon.AppendArray(c.out, 2), next)
-		c.out = appendLists(c.out, lists)
+		c.out = found.appendTo(c.out)
 		return nil
 	})
 }

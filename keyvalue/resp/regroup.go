@@ -23,7 +23,7 @@ func pinned(c store.Command, k *fsm.Keyspace) store.Command {
 
 func isOutdated(a store.Answer) bool { return a.IsOutdated }
 
-func crossSlotAnswer() store.Answer { return store.Answer{Text: redcon.AppendError(nil, crossSlot)} }
+func errorAnswer(text string) store.Answer { return store.Answer{Text: redcon.AppendError(nil, text)} }
 
 // execute returns an answer for each command, in whichever layout it has run.
 func (c *client) execute(ctx context.Context, list []store.Command) []store.Answer {
@@ -45,8 +45,8 @@ type regrouping struct {
 	keyspace *fsm.Keyspace
 	// answers has the place of each part's answer.
 	answers []*store.Answer
-	// hasRefusals is set if a command was left out, because its keys are apart now.
-	hasRefusals bool
+	// refusal is the error of a command that was left out, because its keys are apart now; "" if there is none.
+	refusal string
 }
 
 // regroup makes the commands anew whose answers are outdated. It replaces the answers of those that can no longer run.
@@ -68,11 +68,11 @@ func (c *client) regroup(ctx context.Context, list []store.Command, answers []st
 			return nil, err
 		}
 
-		if g.add(k, cmd, args, keys, shards) {
+		if refusal := g.add(k, cmd, args, keys, shards); refusal == "" {
 			g.answers = append(g.answers, &answers[i])
 		} else {
-			answers[i] = crossSlotAnswer()
-			g.hasRefusals = true
+			answers[i] = errorAnswer(refusal)
+			g.refusal = refusal
 		}
 	}
 	return g, nil

@@ -16,9 +16,9 @@ func ranges(splits ...string) fsm.Layout { return fsm.Layout{Strategy: fsm.ByRan
 var parting = ranges("{t}m")
 
 // inKeyspace runs a test whose keyspace has a layout, and the keys {t}a and {t}z.
-func inKeyspace(t *testing.T, l fsm.Layout, test func(*testing.T, *ports)) {
+func inKeyspace(t *testing.T, l fsm.Layout, transactions string, test func(*testing.T, *ports)) {
 	inCluster(t, func(t *testing.T, p *ports) {
-		p.world.Must(fsm.PutKeyspace{Keyspace: *(&fsm.Keyspace{Name: "default"}).WithLayout(l)})
+		p.world.Must(fsm.PutKeyspace{Keyspace: *(&fsm.Keyspace{Name: "default", Transactions: transactions}).WithLayout(l)})
 		exchange(t, p, "MSET {t}a 1 {t}z 2", "+OK")
 		test(t, p)
 	})
@@ -35,7 +35,7 @@ func (p *ports) switchBeforeSending(layouts ...fsm.Layout) {
 }
 
 func TestCommandsThatMeetASwitch(t *testing.T) {
-	const crossSlot = "-CROSSSLOT Keys in request don't hash to the same slot"
+	const crossSlot = "-CROSSSLOT Keys in request don't hash to the same slot, so nothing was executed; use one shard: paceline keyspace reshard default --shards 1"
 	const script = `EVAL "redis.call('set', KEYS[2], 3) return 7" 2 {t}a `
 	for _, c := range []struct{ lines, want, values string }{
 		{"MSET {t}a 3 {t}z 4", "+OK", `"3" "4"`},
@@ -56,7 +56,7 @@ func TestCommandsThatMeetASwitch(t *testing.T) {
 	} {
 		// The second time, the number of shards stays, and the commands meet two switches.
 		for _, layouts := range [][]fsm.Layout{{{Shards: 16}, parting}, {ranges("a"), ranges("b"), parting}} {
-			inKeyspace(t, layouts[0], func(t *testing.T, p *ports) {
+			inKeyspace(t, layouts[0], fsm.PerShard, func(t *testing.T, p *ports) {
 				if strings.HasPrefix(c.lines, "WATCH") {
 					layouts = layouts[:2]
 				}
@@ -70,7 +70,7 @@ func TestCommandsThatMeetASwitch(t *testing.T) {
 
 func TestSwitchAbortsWatchedTransactions(t *testing.T) {
 	const transaction = "MULTI\nINCR {t}z\nEXEC"
-	inKeyspace(t, ranges("a", "c"), func(t *testing.T, p *ports) {
+	inKeyspace(t, ranges("a", "c"), fsm.PerShard, func(t *testing.T, p *ports) {
 		exchange(t, p, "WATCH {t}z", "+OK")
 		p.world.Reshard("default", ranges("b", "c"))
 		exchange(t, p, transaction, "+OK +QUEUED -1:")
@@ -84,7 +84,7 @@ func TestSwitchAbortsWatchedTransactions(t *testing.T) {
 }
 
 func TestScanAcrossReshards(t *testing.T) {
-	inKeyspace(t, fsm.Layout{Shards: 16}, func(t *testing.T, p *ports) {
+	inKeyspace(t, fsm.Layout{Shards: 16}, fsm.PerShard, func(t *testing.T, p *ports) {
 		const keys = 100
 		for n := range keys {
 			exchange(t, p, fmt.Sprint("SET k", n, " v"), "+OK")
@@ -116,7 +116,7 @@ func TestScanAcrossReshards(t *testing.T) {
 
 // Cluster clients accept neither an error nor a hole in the place of the slots that they had.
 func TestSlotsAfterAReshard(t *testing.T) {
-	inKeyspace(t, fsm.Layout{Shards: 16}, func(t *testing.T, p *ports) {
+	inKeyspace(t, fsm.Layout{Shards: 16}, fsm.PerShard, func(t *testing.T, p *ports) {
 		for _, to := range []fsm.Layout{{Shards: 1}, ranges("a", "b")} {
 			p.world.Reshard("default", to)
 			if out, err := ask(p.dial("a", p.plain), "CLUSTER NODES\r\n", 1); err != nil || !strings.Contains(out, "connected 0-16383") {
@@ -127,7 +127,7 @@ func TestSlotsAfterAReshard(t *testing.T) {
 }
 
 func TestRedirectsFollowAReshard(t *testing.T) {
-	inKeyspace(t, fsm.Layout{Shards: 1}, func(t *testing.T, p *ports) {
+	inKeyspace(t, fsm.Layout{Shards: 1}, fsm.PerShard, func(t *testing.T, p *ports) {
 		w := p.world
 		w.Start("n2", &storetest.Disk{})
 		w.Reshard("default", fsm.Layout{Shards: 16})
@@ -156,11 +156,11 @@ func TestRedirectsFollowAReshard(t *testing.T) {
 func TestClusterClientsWithoutHashing(t *testing.T) {
 	directory := fsm.Layout{Strategy: fsm.ByDirectory, Shards: 16, Directory: map[string]int{"{t}a": 3}}
 	for _, l := range []fsm.Layout{parting, directory} {
-		inKeyspace(t, l, func(t *testing.T, p *ports) {
+		inKeyspace(t, l, fsm.PerShard, func(t *testing.T, p *ports) {
 			exchange(t, p, "CLUSTER SLOTS", "-ERR This instance has cluster support disabled")
 		})
 
-		inKeyspace(t, fsm.Layout{Shards: 16}, func(t *testing.T, p *ports) {
+		inKeyspace(t, fsm.Layout{Shards: 16}, fsm.PerShard, func(t *testing.T, p *ports) {
 			w := p.world
 			w.Start("n2", &storetest.Disk{})
 			w.Reshard("default", l)

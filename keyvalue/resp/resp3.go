@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // Shard leaders always respond in RESP2. With only strings stored, their responses differ from RESP3 in nothing but
@@ -106,7 +108,7 @@ func reset(c *client, ctx context.Context, _ [][]byte) {
 	c.watches = nil
 	c.setProtocol(false)
 	c.name = ""
-	c.home, c.keyspace = defaultKeyspace, defaultKeyspace
+	c.home, c.keyspace = fsm.DefaultKeyspace, fsm.DefaultKeyspace
 	c.database, c.isSelectRefused = 0, false
 
 	c.setRights(nil)

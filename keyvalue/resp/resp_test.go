@@ -103,7 +103,7 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 		commands := resp.NewCommands()
 		w := storetest.New(t, commands, "n1")
 		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: 16, Replication: fsm.Multi}})
+		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: 16, Replication: fsm.Multi, Transactions: fsm.PerShard}})
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &ports{conns: map[string]net.Conn{}, store: w.Nodes()["n1"].Store}
 		p.faults = &faultyStore{Store: p.store}
@@ -224,7 +224,7 @@ func encode(t *testing.T, lines string) string {
 // cluster clients.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		inCluster(t, func(t *testing.T, p *ports) {
+		inManyShards(t, func(t *testing.T, p *ports) {
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				t.Helper()
 				lines := strings.Split(strings.TrimSpace(d.Input), "\n")

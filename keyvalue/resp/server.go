@@ -182,7 +182,7 @@ func (s *Server) remove(c net.Conn) {
 
 // serve answers one client.
 func (s *Server) serve(ctx context.Context, conn net.Conn) error {
-	c := &client{s: s, conn: conn, in: input{conn: conn}, home: defaultKeyspace, keyspace: defaultKeyspace, id: s.clients.Add(1)}
+	c := &client{s: s, conn: conn, in: input{conn: conn}, home: fsm.DefaultKeyspace, keyspace: fsm.DefaultKeyspace, id: s.clients.Add(1)}
 	in := reader{from: &c.in, large: s.newReservation(ctx)}
 	defer in.large.end()
 	_ = c.check(ctx, "")

@@ -8,7 +8,7 @@ import (
 
 // TestScanDuringSplits finds every key although the shards are split on the way, and commands with several keys find them after that.
 func TestScanDuringSplits(t *testing.T) {
-	inCluster(t, func(t *testing.T, p *ports) {
+	inManyShards(t, func(t *testing.T, p *ports) {
 		conn := p.dial("a", p.plain)
 		const keys = 500
 		command := "MSET"

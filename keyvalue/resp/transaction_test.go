@@ -51,7 +51,7 @@ func TestTransactionsAcrossShards(t *testing.T) {
 		{"GET a | INCR b", faults{"a": refused}, partly + "no leader", "$1 1 $1 2"},
 		{"INCR a | MSETNX b 1 c 1", nil, "-CROSSSLOT …", "$1 1 $1 1"},
 	} {
-		inCluster(t, func(t *testing.T, p *ports) {
+		inManyShards(t, func(t *testing.T, p *ports) {
 			a := newPeer(p.dial("a", p.plain))
 			a.do(t, "MSET a 1 b 1", "+OK")
 			p.faults.fault = func(command store.Command) *store.Answer { return c.faults[command.Key] }
@@ -63,7 +63,7 @@ func TestTransactionsAcrossShards(t *testing.T) {
 }
 
 func TestWatchNeedsOneShard(t *testing.T) {
-	inCluster(t, func(t *testing.T, p *ports) {
+	inManyShards(t, func(t *testing.T, p *ports) {
 		a := newPeer(p.dial("a", p.plain))
 		for watched, commands := range map[string]string{"a b": "SET a 1", "a": "SET b 1", "b": "SET b 1 | SET a 1"} {
 			a.do(t, "WATCH "+watched, "+OK")

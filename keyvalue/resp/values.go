@@ -23,7 +23,7 @@ var valueCommands = []command{
 	{name: "psetex", arity: 4, first: 1, last: 1, step: 1, run: func(x *exec) { setFor(x, 1) }},
 	{name: "getset", arity: 3, first: 1, last: 1, step: 1, run: getSet},
 	{name: "getdel", arity: 2, first: 1, last: 1, step: 1, run: getDel},
-	{name: "mset", arity: -3, first: 1, last: -1, step: 2, merge: same, run: func(x *exec) { mset(x, false) }},
+	{name: "mset", arity: -3, first: 1, last: -1, step: 2, isAtomic: true, merge: same, run: func(x *exec) { mset(x, false) }},
 	{name: "msetnx", arity: -3, first: 1, last: -1, step: 2, run: func(x *exec) { mset(x, true) }},
 	{name: "append", arity: 3, first: 1, last: 1, step: 1, run: appendTo},
 	{name: "setrange", arity: 4, first: 1, last: 1, step: 1, run: setRange},

@@ -47,6 +47,12 @@ var keyspaceView = output.NewView([]output.Column[fsm.Keyspace]{
 		}
 		return strconv.Itoa(*k.Database)
 	}},
+	{Title: "TRANSACTIONS", Wide: true, Cell: func(k *fsm.Keyspace) string {
+		if !k.ServesRedis() {
+			return "-"
+		}
+		return cmp.Or(k.Transactions, fsm.PerShard)
+	}},
 	{Title: "QUOTA", Wide: true, Cell: func(k *fsm.Keyspace) string { return limitText(k.Quota()) }},
 	{Title: "EVICTION", Wide: true, Cell: func(k *fsm.Keyspace) string { return output.Dash(k.Eviction) }},
 	{Title: "ALARMS", Wide: true, Cell: func(k *fsm.Keyspace) string {
@@ -63,7 +69,8 @@ var keyspaceView = output.NewView([]output.Column[fsm.Keyspace]{
 func Command(env *command.Env) *cobra.Command {
 	r := spec.Resource[fsm.Keyspace]{Env: env, Kind: "keyspace", View: keyspaceView, Names: []command.Namer{keyspaceNames}, Fields: keyspaceFields, Preset: setImpliedStrategy}
 	r.FlagGroups = keyspaceFlagGroups
-	update := r.Update("paceline keyspace update orders --frozen\npaceline keyspace update orders --release-timeout 2m\npaceline keyspace update auction-data --alarms-paused=false")
+	update := r.Update("paceline keyspace update orders --frozen\npaceline keyspace update orders --release-timeout 2m\n" +
+		"paceline keyspace update default --transactions atomic\npaceline keyspace update auction-data --alarms-paused=false")
 
 	r.After = func(_ context.Context, _ *output.Printer, _ *client.Client, k *fsm.Keyspace) error { // set after Update, because an update keeps the layout
 		env.Out.Warn(k.Warnings())
@@ -71,7 +78,8 @@ func Command(env *command.Env) *cobra.Command {
 	}
 	create := r.Create("paceline keyspace create orders\n" +
 		"paceline keyspace create cache --in-memory --replicas 1 --quota 512 --eviction allkeys-random\n" +
-		"paceline keyspace create accounts --shards 1 --database 1\n" +
+		"paceline keyspace create accounts --database 1\n" +
+		"paceline keyspace create pages --shards 64 --transactions per-shard\n" +
 		"paceline keyspace create carts --replication multi\n" +
 		"paceline keyspace create files --owners workers\n" +
 		"paceline keyspace create regions --owners workers --splits eu,us --shard-name asia=0,eu=1,us=2")
@@ -89,7 +97,8 @@ func keyspaceFields(cmd *cobra.Command) *spec.Fields {
 	f.Text(cmd, "eviction", "eviction", "with --in-memory, keys to delete when memory runs short: noeviction (the default), volatile-ttl (those that expire soonest) or allkeys-random")
 	f.Text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
 	f.Text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
-	f.Integer(cmd, "shards", "shards", "number of shards, 1 to 16384; 1 makes every Redis transaction atomic (default 1024)")
+	f.Integer(cmd, "shards", "shards", "number of shards, 1 to 16384 (default 1024; 1 for the keyspace default, and with --database)")
+	f.Text(cmd, "transactions", "transactions", "Redis MULTI and MSET across shards: atomic (refuse them; the default for new keyspaces) or per-shard (run each shard's part separately)")
 	f.Integer(cmd, "database", "database", "number by which Redis clients SELECT the keyspace, 1 to 255; 0 removes it (admins only)")
 	cmd.Flags().StringSlice("splits", nil, "keys at which to split a range keyspace, in ascending order")
 	f.Tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
@@ -101,6 +110,7 @@ func keyspaceFields(cmd *cobra.Command) *spec.Fields {
 	f.Bool(cmd, "alarms-paused", "alarmsPaused", "in the keyspace GROUP-data, hold back the alarms, messages and tasks of durable keys; --alarms-paused=false runs the overdue ones")
 	command.CompleteWords(cmd, "eviction", fsm.NoEviction, fsm.EvictVolatileTTL, fsm.EvictAllKeysRandom)
 	command.CompleteWords(cmd, "replication", fsm.Primary, fsm.Multi)
+	command.CompleteWords(cmd, "transactions", fsm.Atomic, fsm.PerShard)
 	command.CompleteWords(cmd, "strategy", fsm.ByHash, fsm.ByRange, fsm.ByDirectory)
 	command.CompleteWords(cmd, "placement", fsm.Balanced, fsm.Ring, fsm.ByLoad)
 	return f
@@ -127,7 +137,9 @@ func keyspaceGet(env *command.Env) *cobra.Command {
 
 // keyspaceViewOf returns keyspaceView, with the wide columns made visible for the optional settings that k has.
 func keyspaceViewOf(k *fsm.Keyspace) output.View[fsm.Keyspace] {
-	isSet := map[string]bool{"DATABASE": k.Database != nil, "QUOTA": k.Quota() > 0, "EVICTION": k.Eviction != "", "ALARMS": k.AlarmsPaused}
+	isSet := map[string]bool{
+		"DATABASE": k.Database != nil, "TRANSACTIONS": k.ServesRedis(), "QUOTA": k.Quota() > 0, "EVICTION": k.Eviction != "", "ALARMS": k.AlarmsPaused,
+	}
 
 	v := keyspaceView
 	v.Columns = slices.Clone(v.Columns)
@@ -417,7 +429,7 @@ func UsageText(u *client.KeyspaceUsage) string {
 var keyspaceNames = command.ListedNames((*client.Client).ListKeyspaces, func(k *fsm.Keyspace) string { return k.Name })
 
 var keyspaceFlagGroups = []command.FlagGroup{
-	{Title: "Sharding", Flags: []string{"shards", "strategy", "splits", "numeric", "shard-name", "placement", "frozen"}},
+	{Title: "Sharding", Flags: []string{"shards", "strategy", "splits", "numeric", "shard-name", "transactions", "placement", "frozen"}},
 	{Title: "Storage", Flags: []string{"replicas", "min-in-sync", "replication", "in-memory", "quota", "eviction", "database", "alarms-paused"}},
 	{Title: "Owner", Flags: []string{"owners", "release-timeout"}},
 	spec.GeneralFlags,

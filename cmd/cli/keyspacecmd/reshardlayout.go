@@ -245,5 +245,5 @@ func (r *layoutRequest) warningsFor(k *fsm.Keyspace) []string {
 	if k.Layout().Equal(to) || k.CheckReshard(to) != nil {
 		return nil
 	}
-	return k.WithLayout(to).Warnings()
+	return k.ReshardWarnings(to)
 }

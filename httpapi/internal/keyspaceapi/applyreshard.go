@@ -27,7 +27,7 @@ func (h *Handlers) addKeyspace(b *api.Batch, c *api.Call, d client.Description) 
 func (h *Handlers) separateLayout(b *api.Batch, c *api.Call, described *fsm.Keyspace) error {
 	k, exists := b.State.Keyspaces.Get(described.Name)
 	if !exists {
-		warnOfLayout(b, described)
+		warnOfLayout(b, described, described.Warnings())
 		return nil
 	}
 
@@ -57,6 +57,7 @@ func (h *Handlers) separateLayout(b *api.Batch, c *api.Call, described *fsm.Keys
 	*described = *described.WithLayout(k.Layout())
 	replicated := *k
 	replicated.Replicas = cmp.Or(described.Replicas, k.Replicas)
+	replicated.Transactions = cmp.Or(described.Transactions, k.Transactions)
 	return reshardRefusal(b, h.addReshard(b, c, &replicated, requested))
 }
 
@@ -74,8 +75,8 @@ func noteLayout(b *api.Batch, k *fsm.Keyspace, note string) {
 	b.ReshardNotes[k.Name] = append(b.ReshardNotes[k.Name], note)
 }
 
-func warnOfLayout(b *api.Batch, k *fsm.Keyspace) {
-	for _, warning := range k.Warnings() {
+func warnOfLayout(b *api.Batch, k *fsm.Keyspace, warnings []string) {
+	for _, warning := range warnings {
 		noteLayout(b, k, "warning: "+warning)
 	}
 }
@@ -119,7 +120,7 @@ func (h *Handlers) addReshard(b *api.Batch, c *api.Call, k *fsm.Keyspace, reques
 		note = "needs --reshard, which "
 	}
 	noteLayout(b, k, note+explainReshard(change, estimate))
-	warnOfLayout(b, k.WithLayout(change.to))
+	warnOfLayout(b, k, k.ReshardWarnings(change.to))
 	b.ReshardBytes += estimate.NodeBytes
 	b.Command.Reshards = append(b.Command.Reshards, sharding.BeginReshard(k, change.to))
 	return nil

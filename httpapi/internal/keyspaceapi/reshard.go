@@ -131,7 +131,7 @@ func (h *Handlers) reshardKeyspace(ctx context.Context, c *api.Call, keys Keys) 
 	}
 
 	if k.IsResharding() {
-		c.Warn(k.WithLayout(*k.Reshard.To).Warnings())
+		c.Warn(k.ReshardWarnings(*k.Reshard.To))
 	}
 	c.ETag(k.Revision)
 	return c.JSON(http.StatusOK, k)
@@ -237,7 +237,7 @@ func (h *Handlers) dryRunReshard(ctx context.Context, c *api.Call, _ Keys) error
 	plan := client.ReshardPlan{
 		Keyspace: change.keyspace.Name, From: change.keyspace.Layout(), To: change.to, Method: change.method,
 		Sources: estimate.Sources, Targets: estimate.Targets, Keys: estimate.Keys, Bytes: estimate.Bytes, NodeBytes: estimate.NodeBytes,
-		Warnings: change.keyspace.WithLayout(change.to).Warnings(), Explanation: explainReshard(change, estimate),
+		Warnings: change.keyspace.ReshardWarnings(change.to), Explanation: explainReshard(change, estimate),
 	}
 	if estimate.Refusal != nil {
 		plan.Refusal = estimate.Refusal.Error()

@@ -20,7 +20,8 @@ export const start = (k, { first, firstSlot = '?' }) => k.strategy === 'range' ?
 
 export const keptBy = k => k.owners ? `owned by group ${k.owners}`
   : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-writer', k.inMemory && 'in memory only',
-    k.quotaMiB && `quota ${bytes(k.quotaMiB * 2 ** 20)}`, k.eviction && `evicts ${k.eviction}`].filter(Boolean).join(', ')
+    k.quotaMiB && `quota ${bytes(k.quotaMiB * 2 ** 20)}`, k.eviction && `evicts ${k.eviction}`,
+    k.transactions === 'atomic' && 'atomic transactions'].filter(Boolean).join(', ')
 
 /** The states of a shard that need a mark, the worst first. */
 export const TROUBLES = [
