@@ -20,6 +20,8 @@ type Job struct {
 	Map JobMap `json:"map,omitzero"`
 	// Reduce is the function that aggregates the mapped values.
 	Reduce string `json:"reduce"`
+	// SkipInvalid skips the values that are not JSON, or whose fields have the wrong type. Otherwise they fail the job.
+	SkipInvalid bool `json:"skipInvalid,omitempty"`
 	// Limit is the number of values that top returns: 1 to 1000, 10 by default.
 	Limit int `json:"limit,omitempty"`
 	// Parallel is the number of tasks sent concurrently to the group's instances: 1 to 32, 8 by default.

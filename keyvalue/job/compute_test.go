@@ -36,24 +36,25 @@ func TestCompute(t *testing.T) {
 		why     string
 	}{
 		{job.Spec{Reduce: "count"}, orders, `6`, 0, ""},
-		{job.Spec{Reduce: "count", By: "/to/country"}, orders, `{"de":2,"fr":1}`, 3, "k3: it has no short string or number at /to/country"},
+		{job.Spec{Reduce: "count", By: "/to/country"}, orders, `{"de":2,"fr":1}`, 3, "k3: /to/country is null"},
 		{job.Spec{Reduce: "count", Value: "/items/0"}, orders, `2`, 4, "k1: it has no /items/0"},
 		{job.Spec{Reduce: "count", Value: "/a~1b~0c"}, orders, `1`, 5, "k0: it has no /a~1b~0c"},
-		{job.Spec{Reduce: "sum", Value: "/total"}, orders, `0.3`, 3, "k3: /total is not a number"},
-		{job.Spec{Reduce: "sum", Value: "/total", By: "/to/country"}, orders, `{"de":3.3,"fr":-3}`, 3, "k3: /total is not a number"},
+		{job.Spec{Reduce: "sum", Value: "/total"}, orders, `0.3`, 3, "k3: /total is a string, not a number"},
+		{job.Spec{Reduce: "sum", Value: "/total", By: "/to/country"}, orders, `{"de":3.3,"fr":-3}`, 3, "k3: /total is a string, not a number"},
 		{job.Spec{Reduce: "sum", Value: "/items/1/price"}, orders, `8`, 5, "k0: it has no /items/1/price"},
 		{job.Spec{Reduce: "sum", Value: "/items/01/price"}, orders, `0`, 6, "k0: it has no /items/01/price"},
-		{job.Spec{Reduce: "min", Value: "/total", By: "/to/country"}, orders, `{"de":1.1,"fr":-3}`, 3, "k3: /total is not a number"},
-		{job.Spec{Reduce: "max", Value: "/total"}, orders, `2.2`, 3, "k3: /total is not a number"},
-		{job.Spec{Reduce: "sum"}, numbers, `3.3`, 1, "k3: the value is not a number"},
-		{job.Spec{Reduce: "avg"}, numbers, `1.1`, 1, "k3: the value is not a number"},
-		{job.Spec{Reduce: "top", Limit: 2}, numbers, `[{"key":"k2","value":3},{"key":"k1","value":0.2}]`, 1, "k3: the value is not a number"},
+		{job.Spec{Reduce: "min", Value: "/total", By: "/to/country"}, orders, `{"de":1.1,"fr":-3}`, 3, "k3: /total is a string, not a number"},
+		{job.Spec{Reduce: "max", Value: "/total"}, orders, `2.2`, 3, "k3: /total is a string, not a number"},
+		{job.Spec{Reduce: "sum"}, numbers, `3.3`, 1, "k3: the value is a string, not a number"},
+		{job.Spec{Reduce: "avg"}, numbers, `1.1`, 1, "k3: the value is a string, not a number"},
+		{job.Spec{Reduce: "top", Limit: 2}, numbers, `[{"key":"k2","value":3},{"key":"k1","value":0.2}]`, 1, "k3: the value is a string, not a number"},
 		{job.Spec{Reduce: "sum"}, nil, `0`, 0, ""},
 		{job.Spec{Reduce: "avg"}, nil, `null`, 0, ""},
 		{job.Spec{Reduce: "top"}, nil, `[]`, 0, ""},
 		{job.Spec{Reduce: "sum", By: "/x"}, nil, `{}`, 0, ""},
 		{job.Spec{Reduce: "sum"}, entries("1.7e308", "1.7e308"), `3.4e+308`, 0, ""},
 	} {
+		c.spec.SkipInvalid = true
 		r, err := job.Compute(c.spec, c.values)
 		if err != nil {
 			t.Errorf("%+v: %v", c.spec, err)
@@ -70,10 +71,40 @@ func TestCompute(t *testing.T) {
 	}
 }
 
+func TestAValueOfTheWrongTypeFailsTheJob(t *testing.T) {
+	for value, want := range map[string]string{
+		`{"total":"980","to":"de"}`:                            "/total is a string, not a number",
+		`{"total":true,"to":"de"}`:                             "/total is a boolean, not a number",
+		`{"total":[1],"to":"de"}`:                              "/total is a list, not a number",
+		`{"total":1e999,"to":"de"}`:                            "/total is too large",
+		`{"total":1,"to":{}}`:                                  "/to is an object, not a string",
+		`{"total":1,"to":"\ud800"}`:                            "/to is not valid UTF-8",
+		`{"total":1,"to":"` + strings.Repeat("x", 5000) + `"}`: "/to is longer than",
+		`{"total":`:                "it is not JSON",
+		`{"to":"de"}`:              "",
+		`{"total":null,"to":"de"}`: "",
+		`{"total":1}`:              "",
+		`{"total":1,"to":null}`:    "",
+	} {
+		spec := job.Spec{Reduce: "sum", Value: "/total", By: "/to"}
+		values := entries(`{"total":20,"to":"de"}`, value)
+		if want != "" {
+			if _, err := job.Compute(spec, values); fsm.KindOf(err) != fsm.Invalid || !strings.HasPrefix(err.Error(), `key "k1": `+want) {
+				t.Errorf("%.40s: %v; want %s", value, err, want)
+			}
+			spec.SkipInvalid = true
+		}
+
+		if r, err := job.Compute(spec, values); err != nil || r.Skipped != 1 || !reflect.DeepEqual(r.Value, map[string]any{"de": 20.0}) {
+			t.Errorf("%.40s is not skipped: %+v, %v", value, r, err)
+		}
+	}
+}
+
 // The order in which values and parts come changes nothing, and a sum is that of the decimals.
 func TestPartsMergeInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := job.Spec{Value: "/v", Reduce: rapid.SampledFrom([]string{"count", "sum", "min", "max", "avg", "top"}).Draw(t, "reduce"), Limit: 3}
+		s := job.Spec{Value: "/v", Reduce: rapid.SampledFrom([]string{"count", "sum", "min", "max", "avg", "top"}).Draw(t, "reduce"), Limit: 3, SkipInvalid: true}
 		if rapid.Bool().Draw(t, "by") {
 			s.By = "/by"
 		}
@@ -118,19 +149,20 @@ func TestTooManyGroups(t *testing.T) {
 
 func TestValidate(t *testing.T) {
 	for want, s := range map[string]job.Spec{
-		"":                           {Reduce: "sum", Value: "/total", By: "/country"},
-		"reduce must be one of":      {Reduce: "collect"},
-		"map.value is":               {Reduce: "sum", Value: "total"},
-		"map.by is":                  {Reduce: "sum", By: "/a~2"},
-		"limit applies only to top":  {Reduce: "sum", Limit: 3},
-		"limit must be":              {Reduce: "top", Limit: 5000},
-		"map.path needs a group":     {Reduce: "sum", Path: "/x"},
-		"parallel needs a group":     {Reduce: "sum", Parallel: 3},
-		"timeout must be at most 1h": {Reduce: "sum", Timeout: 1 << 60},
-		"map.value must be omitted":  {Reduce: "sum", Group: "web", Path: "/x", Value: "/total"},
-		"map.path must begin":        {Reduce: "sum", Group: "web"},
-		"when a group computes":      {Reduce: "avg", Group: "web", Path: "/x"},
-		"parallel must be":           {Reduce: "sum", Group: "web", Path: "/x", Parallel: 33},
+		"":                            {Reduce: "sum", Value: "/total", By: "/country"},
+		"reduce must be one of":       {Reduce: "collect"},
+		"map.value is":                {Reduce: "sum", Value: "total"},
+		"map.by is":                   {Reduce: "sum", By: "/a~2"},
+		"limit applies only to top":   {Reduce: "sum", Limit: 3},
+		"limit must be":               {Reduce: "top", Limit: 5000},
+		"map.path needs a group":      {Reduce: "sum", Path: "/x"},
+		"parallel needs a group":      {Reduce: "sum", Parallel: 3},
+		"timeout must be at most 1h":  {Reduce: "sum", Timeout: 1 << 60},
+		"map.value must be omitted":   {Reduce: "sum", Group: "web", Path: "/x", Value: "/total"},
+		"map.path must begin":         {Reduce: "sum", Group: "web"},
+		"when a group computes":       {Reduce: "avg", Group: "web", Path: "/x"},
+		"skipInvalid must be omitted": {Reduce: "sum", Group: "web", Path: "/x", SkipInvalid: true},
+		"parallel must be":            {Reduce: "sum", Group: "web", Path: "/x", Parallel: 33},
 	} {
 		err := s.Validate()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {

@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json/jsontext"
+	"fmt"
 	"slices"
 	"strconv"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
@@ -43,50 +45,106 @@ func (f *folder) shard(ctx context.Context, s *store.Frozen) (err error) {
 	return err
 }
 
+// entry adds a value to the result, skips it, or fails the job.
 func (f *folder) entry(e *store.Entry) error {
-	s, name, v := f.spec, "", Value{Key: e.Key}
-	if s.Reduce != Count || s.Value != "" || s.By != "" {
-		if !f.doc.read(e.Value) {
-			f.out.skip(e.Key, "it is not JSON")
-			return nil
-		}
-		found := f.doc.find(f.value)
-		if found == nil {
-			f.out.skip(e.Key, "it has no "+s.Value)
-			return nil
-		}
-		if s.Reduce != Count {
-			var err error
-			if v.Value, err = strconv.ParseFloat(string(found), 64); found.Kind() != '0' || err != nil {
-				f.out.skip(e.Key, cmp.Or(s.Value, "the value")+" is not a number")
-				return nil
-			}
-		}
-		if s.By != "" {
-			var ok bool
-			if name, ok = text(f.doc.find(f.by)); !ok {
-				f.out.skip(e.Key, "it has no short string or number at "+s.By)
-				return nil
-			}
-		}
+	number, group, flaw := f.extract(e.Value)
+	switch {
+	case flaw == nil:
+	case flaw.isAbsent || f.spec.SkipInvalid:
+		f.out.skip(e.Key, flaw.reason)
+		return nil
+	default:
+		return fsm.Errorf(fsm.Invalid, "", "", "key %.60q: %s", e.Key, flaw.reason).
+			WithHint("fix the value, select other keys with --prefix, or skip such values with --skip-invalid (API: skipInvalid)")
 	}
-	t, err := f.out.group(s, name)
+
+	t, err := f.out.group(f.spec, group)
 	if err == nil {
-		t.add(s, v)
+		t.add(f.spec, Value{Key: e.Key, Value: number})
 	}
 	return err
 }
 
-// text returns what a value is called that others are grouped by.
-func text(v jsontext.Value) (name string, ok bool) {
-	switch v.Kind() {
-	case '"':
-		raw, err := jsontext.AppendUnquote(nil, v)
-		return string(raw), err == nil && len(raw) <= maxGroupName
-	case '0', 't', 'f':
-		return string(v), len(v) <= maxGroupName
+// flaw is why a value has no place in the result. The reason never quotes the value.
+type flaw struct {
+	reason string
+	// isAbsent is set if a field is missing or null. That is usual in a keyspace with several kinds of values.
+	isAbsent bool
+}
+
+// extract returns the number in a value, and the name of its group.
+func (f *folder) extract(value string) (number float64, group string, _ *flaw) {
+	s := f.spec
+	if s.Reduce == Count && s.Value == "" && s.By == "" {
+		return 0, "", nil
 	}
-	return "", false
+	if !f.doc.read(value) {
+		return 0, "", &flaw{reason: "it is not JSON"}
+	}
+
+	found := f.doc.find(f.value)
+	if s.Reduce != Count || found == nil { // a count accepts any type
+		var bad *flaw
+		if number, bad = numberOf(found, cmp.Or(s.Value, "the value")); bad != nil {
+			return 0, "", bad
+		}
+	}
+	if s.By == "" {
+		return number, "", nil
+	}
+
+	group, bad := groupOf(f.doc.find(f.by), s.By)
+	return number, group, bad
+}
+
+var kindNames = map[jsontext.Kind]string{'"': "a string", 't': "a boolean", 'f': "a boolean", '{': "an object", '[': "a list"}
+
+// absence returns the flaw of a field that is missing or null; nil for any other.
+func absence(v jsontext.Value, field string) *flaw {
+	switch {
+	case v == nil:
+		return &flaw{reason: "it has no " + field, isAbsent: true}
+	case v.Kind() == 'n':
+		return &flaw{reason: field + " is null", isAbsent: true}
+	}
+	return nil
+}
+
+// numberOf returns the number in a field.
+func numberOf(v jsontext.Value, field string) (float64, *flaw) {
+	if absent := absence(v, field); absent != nil {
+		return 0, absent
+	}
+	if v.Kind() != '0' {
+		return 0, &flaw{reason: field + " is " + kindNames[v.Kind()] + ", not a number"}
+	}
+
+	number, err := strconv.ParseFloat(string(v), 64)
+	if err != nil {
+		return 0, &flaw{reason: field + " is too large for a 64-bit floating-point number"}
+	}
+	return number, nil
+}
+
+// groupOf returns the name of the group that a field selects.
+func groupOf(v jsontext.Value, field string) (string, *flaw) {
+	if absent := absence(v, field); absent != nil {
+		return "", absent
+	}
+
+	switch v.Kind() {
+	case '{', '[':
+		return "", &flaw{reason: field + " is " + kindNames[v.Kind()] + ", not a string, a number or a boolean"}
+	case '"':
+		var err error
+		if v, err = jsontext.AppendUnquote(nil, v); err != nil {
+			return "", &flaw{reason: field + " is not valid UTF-8"}
+		}
+	}
+	if len(v) > maxGroupName {
+		return "", &flaw{reason: fmt.Sprintf("%s is longer than %d bytes", field, maxGroupName)}
+	}
+	return string(v), nil
 }
 
 // document is a JSON text in which single values are found. Nothing else of it is decoded.

@@ -108,6 +108,25 @@ func TestEachShardCountsOnce(t *testing.T) {
 	})
 }
 
+func TestAnInvalidValueFailsTheJobOnAnyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := newWorld(t, 3, nil)
+		defer w.Close()
+		for name, n := range w.Nodes() {
+			spec := job.Spec{Value: "/total", Reduce: "sum"}
+			_, err := jobsOn(n, nil).Run(t.Context(), "orders", spec, quiet)
+			if e, ok := errors.AsType[*fsm.Error](err); !ok || e.Message != `key "other": it is not JSON` || !strings.Contains(e.Hint, "--skip-invalid") {
+				t.Errorf("on %s: %#v", name, err)
+			}
+
+			spec.SkipInvalid = true
+			if r, err := jobsOn(n, nil).Run(t.Context(), "orders", spec, quiet); err != nil || r.Value != 3.3 || r.Skipped != 1 {
+				t.Errorf("on %s, with skipInvalid: %+v, %v", name, r, err)
+			}
+		}
+	})
+}
+
 // losing is a node that gets no answer from n2: that dies when it has computed.
 type losing struct {
 	slow

@@ -34,6 +34,8 @@ type Spec struct {
 	// Value and By are JSON pointers into each value: to the number that counts, and to what the result is grouped by.
 	Value string `json:"value,omitempty"`
 	By    string `json:"by,omitempty"`
+	// SkipInvalid skips a value of the wrong type, which otherwise fails the job.
+	SkipInvalid bool `json:"skipInvalid,omitempty"`
 	// Group has the instances that compute instead, at a path of theirs.
 	Group string `json:"group,omitempty"`
 	Path  string `json:"path,omitempty"`
@@ -61,6 +63,7 @@ func (s *Spec) Validate() error {
 		allowed, why = groupReductions, " when a group computes the results"
 		check(s.Value == "", "map.value", "must be omitted when a group is set, because its instances compute the results")
 		check(s.By == "", "map.by", "must be omitted when a group is set, because its instances compute the results")
+		check(!s.SkipInvalid, "skipInvalid", "must be omitted when a group is set, because its instances read the values")
 		check(strings.HasPrefix(s.Path, "/"), "map.path", "must begin with a slash, such as /words")
 		check(s.Parallel >= 0 && s.Parallel <= MaxParallel, "parallel", "must be between 1 and %d", MaxParallel)
 	} else {

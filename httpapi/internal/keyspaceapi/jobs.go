@@ -38,7 +38,7 @@ func (b *jobBody) Validate() error {
 func (b *jobBody) spec() job.Spec {
 	return job.Spec{
 		Prefix: b.Prefix, Value: b.Map.Value, By: b.Map.By, Group: b.Map.Group, Path: b.Map.Path,
-		Reduce: b.Reduce, Limit: b.Limit, Parallel: b.Parallel, Timeout: time.Duration(b.Timeout),
+		Reduce: b.Reduce, SkipInvalid: b.SkipInvalid, Limit: b.Limit, Parallel: b.Parallel, Timeout: time.Duration(b.Timeout),
 	}
 }
 
