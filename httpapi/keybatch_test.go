@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -38,13 +39,18 @@ func TestBatchOfKeys(t *testing.T) {
 	a := newAPI(t, func(c *httpapi.Config) { c.Keys = keys })
 	const path, valid = "/v1/keyspaces/orders/import", `{"keyBase64":"Yw==","base64":""}`
 
+	many := make([]string, client.MaxBatchKeys)
+	for n := range many {
+		many[n] = fmt.Sprintf(`{"keyBase64":"%04d","base64":""}`, n)
+	}
 	for _, item := range []string{
 		`{"keyBase64":"YQ=="}`,
 		`{"keyBase64":"YQ==","base64":null}`,
 		`{"keyBase64":"YQ==","base64":"?"}`,
 		`{"keyBase64":"YQ==","base64":"","ttl":"-1s"}`,
 		`{"base64":""}`,
-		strings.Repeat(valid+",", client.MaxBatchKeys-1) + valid,
+		valid, // twice
+		strings.Join(many, ","),
 	} {
 		w := a.do("POST", path, `{"items":[`+valid+","+item+`]}`)
 		if w.Code != http.StatusUnprocessableEntity || keys.calls > 0 {

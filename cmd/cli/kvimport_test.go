@@ -117,27 +117,45 @@ func TestImportWritesInBatchesAndRepeatsFailedKeys(t *testing.T) {
 		fmt.Fprintf(&file, "{\"key\":%q,\"value\":%q}\n", key, value)
 		want[key] = value
 	}
-	add("twice", "1")
-	add("twice", "2")
 	add("flaky", "kept")
 	add("large", strings.Repeat("x", 1<<20))
 	for k := range 1100 {
 		add(fmt.Sprint("key-", k), strings.Repeat("v", 900))
 	}
-	add("twice", "3")
 
 	keys, run := importServer(t)
 	status, out := run("kv import orders", file.Bytes())
-	if status != 0 || keys.values["twice"] != "1" || !strings.Contains(out, "wrote 1103 keys to orders (2 already existed") {
-		t.Fatalf("twice is %q: %s", keys.values["twice"], out)
+	if status != 0 || !maps.Equal(keys.values, want) || !strings.Contains(out, "wrote 1102 keys to orders (0 already existed") {
+		t.Fatalf("%d keys: %s", len(keys.values), out)
 	}
 	if keys.batches != 3 || keys.singles != 2 {
 		t.Errorf("%d batches and %d single writes", keys.batches, keys.singles)
 	}
+}
 
-	status, out = run("kv import orders --overwrite", file.Bytes())
-	if status != 0 || !maps.Equal(keys.values, want) || !strings.Contains(out, "2 duplicate keys") {
-		t.Errorf("twice is %q: %s", keys.values["twice"], out)
+func TestImportRefusesARepeatedKey(t *testing.T) {
+	var file bytes.Buffer
+	for k := range 1500 { // more than one round
+		fmt.Fprintf(&file, "{\"key\":\"key-%d\",\"value\":\"v\"}\n", k)
+	}
+	file.WriteString(`{"key":"key-0","value":"later"}`)
+
+	keys, run := importServer(t)
+	for _, c := range []struct {
+		args, says string
+		written    int
+	}{
+		{"orders", "nothing was imported", 0},
+		{"orders --overwrite", "nothing was imported", 0},
+		{"orders -f -", "may have the value of its first line", 1500},
+		{"orders --overwrite -f -", "run the same command again", 1500},
+	} {
+		clear(keys.values)
+		status, out := run("kv import "+c.args, file.Bytes())
+		namesBothLines := strings.Contains(out, `:1501: the key "key-0" is also in line 1;`)
+		if status != exit.Usage || !namesBothLines || !strings.Contains(out, c.says) || len(keys.values) != c.written {
+			t.Errorf("%s: exit code %d, %d keys: %s", c.args, status, len(keys.values), out)
+		}
 	}
 }
 
@@ -186,7 +204,7 @@ func TestImportReportsWhatHappened(t *testing.T) {
 	}{
 		{"orders", first + `{"key":"unconfirmed","value":"2"}`, 0, "may itself have written 1 of the keys", 2},
 		{"orders", first + `{"key":"refused","value":"2"}`, exit.Conflict, `input:2: cannot write key "refused": keyspace "orders": is full`, 1},
-		{"orders", `{"key":"a","value":"0","expiresAt":"2001-01-01T00:00:00Z"}` + first, 0, "1 expired", 1},
+		{"orders", `{"key":"b","value":"0","expiresAt":"2001-01-01T00:00:00Z"}` + first, 0, "1 expired", 1},
 		{"orders", `{"key":"a","value":"1","expiresAt":"9999-01-01T00:00:00Z"}`, 0, "expiry of 1 key was shortened", 1},
 		{"orders -f -", first + `{"key":"b","val":"2"}`, exit.Usage, "wrote 1 key", 1},
 		{"orders -f -", first + "{\"key\":\"cut \xc3", exit.Usage, "wrote 1 key", 1},
@@ -194,7 +212,7 @@ func TestImportReportsWhatHappened(t *testing.T) {
 	} {
 		clear(keys.values)
 		status, out := run("kv import "+c.args, []byte(c.input))
-		if status != c.status || !strings.Contains(out, c.says) || strings.Contains(out, "duplicate") || len(keys.values) != c.written {
+		if status != c.status || !strings.Contains(out, c.says) || len(keys.values) != c.written {
 			t.Errorf("%s of %q: exit code %d, %d keys: %s", c.args, c.input, status, len(keys.values), out)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"hash/maphash"
 	"io"
 	"time"
 
@@ -19,7 +18,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/kvfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func kvImport(env *command.Env) *cobra.Command {
@@ -77,6 +75,11 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 	}
 	out.Progress("")
 
+	if errors.Is(err, kvfile.ErrRepeatedKey) && !m.overwrite { // another run would skip the key
+		out.Notef("%s; the repeated key may have the value of its first line, so correct it with `paceline kv put` if the later one is right; "+
+			"then fix the input, and run the same command again", m.progress())
+		return err
+	}
 	if err != nil {
 		out.Notef("%s; fix the error and run the same command again to import the rest", m.progress())
 		return err
@@ -122,52 +125,6 @@ func checkImport(ctx context.Context, in io.Reader, name string) error {
 		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
 	}
 	return nil
-}
-
-// maxTrackedKeys bounds the memory of [duplicateKeys] to about 40 MB.
-const maxTrackedKeys = 1_000_000
-
-// duplicateKeys counts the keys that an input repeats. The count is only for a note; no write depends on it.
-type duplicateKeys struct {
-	seed  maphash.Seed
-	seen  map[uint64]struct{}
-	count int
-	first kvfile.Entry
-}
-
-func (d *duplicateKeys) add(e kvfile.Entry) {
-	if d.seen == nil {
-		d.seed = maphash.MakeSeed()
-		d.seen = map[uint64]struct{}{}
-	}
-
-	hash := maphash.String(d.seed, e.Key)
-	_, isSeen := d.seen[hash]
-	switch {
-	case isSeen && d.count == 0:
-		d.first = e
-		d.count++
-	case isSeen:
-		d.count++
-	case len(d.seen) < maxTrackedKeys:
-		d.seen[hash] = struct{}{}
-	}
-}
-
-func (d *duplicateKeys) report(w io.Writer, name string, overwrite bool) {
-	if d.count == 0 {
-		return
-	}
-
-	count := format.Count(d.count, "duplicate key")
-	if len(d.seen) == maxTrackedKeys {
-		count = "at least " + count
-	}
-	outcome := "the later values were skipped; with --overwrite, the last value wins"
-	if overwrite {
-		outcome = "the last value of each was kept"
-	}
-	_, _ = output.Printf(w, "note: %s has %s, first %.60q on line %d; %s\n", name, count, d.first.Key, d.first.Line, outcome)
 }
 
 // progressEvery is the time between two reports of progress.

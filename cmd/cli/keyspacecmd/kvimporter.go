@@ -33,8 +33,7 @@ const (
 	importPatience = time.Minute
 )
 
-// importer writes entries in rounds. A round has each key once and ends before the next begins, so a write
-// that is repeated cannot undo a later line of its key.
+// importer writes entries in rounds of limited size.
 type importer struct {
 	client    *client.Client
 	keyspace  string
@@ -42,11 +41,9 @@ type importer struct {
 	overwrite bool
 
 	pending      []kvfile.Entry
-	places       map[string]int // of the keys in pending
 	pendingBytes int
 
-	duplicates duplicateKeys
-	shortened  int // keys that expire later than a duration can say
+	shortened int // keys that expire later than a duration can say
 
 	written, existed, expired atomic.Int64
 	// doubtful counts the keys in existed that an earlier attempt, whose outcome is unknown, may have written.
@@ -57,9 +54,8 @@ func (m *importer) progress() string {
 	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", format.Count(int(m.written.Load()), "key"), m.keyspace, m.existed.Load(), m.expired.Load())
 }
 
-// printNotes prints notes on duplicate keys, uncertain writes and shortened expiry times.
+// printNotes prints notes on uncertain writes and shortened expiry times.
 func (m *importer) printNotes(w io.Writer) {
-	m.duplicates.report(w, m.input, m.overwrite)
 	if n := m.doubtful.Load(); n > 0 {
 		_, _ = output.Printf(w, "note: this import may itself have written %d of the keys that already existed; their first write was not confirmed\n", n)
 	}
@@ -89,25 +85,11 @@ func (m *importer) add(ctx context.Context, e kvfile.Entry) error {
 		return nil
 	}
 
-	m.duplicates.add(e)
 	if ttl == math.MaxInt64 {
 		m.shortened++
 	}
-	if m.places == nil {
-		m.places = map[string]int{}
-	}
 
-	place, isPending := m.places[e.Key]
-	switch {
-	case isPending && m.overwrite:
-		m.pending[place] = e
-	case isPending:
-		m.existed.Add(1)
-	default:
-		m.places[e.Key] = len(m.pending)
-		m.pending = append(m.pending, e)
-	}
-
+	m.pending = append(m.pending, e)
 	m.pendingBytes += len(e.Key) + len(e.Value)
 	if len(m.pending) < client.MaxBatchKeys && m.pendingBytes < importPendingBytes {
 		return nil
@@ -135,7 +117,7 @@ func (m *importer) flush(ctx context.Context) error {
 	}
 	single = append(single, m.writeBatch(ctx, batch)...)
 
-	m.pending, m.places, m.pendingBytes = nil, nil, 0
+	m.pending, m.pendingBytes = nil, 0
 	return m.writeEach(ctx, single)
 }
 

@@ -67,6 +67,7 @@ func putsOf(items []client.BatchKey) ([]store.Put, error) {
 	}
 
 	puts := make([]store.Put, len(items))
+	seen := make(map[string]bool, len(items))
 	for k, item := range items {
 		if item.Base64 == nil {
 			return nil, api.InvalidField("body", "", fmt.Sprintf("items.%d.base64", k), `is required; write "" for an empty value`)
@@ -77,12 +78,15 @@ func putsOf(items []client.BatchKey) ([]store.Put, error) {
 		switch {
 		case keyErr != nil || len(key) == 0 || len(key) > fsm.MaxKey:
 			return nil, api.InvalidField("body", "", fmt.Sprintf("items.%d.keyBase64", k), fmt.Sprintf("must be 1 to %d bytes in base64", fsm.MaxKey))
+		case seen[string(key)]:
+			return nil, api.InvalidField("body", "", fmt.Sprintf("items.%d.keyBase64", k), "is in the batch twice")
 		case valueErr != nil:
 			return nil, api.InvalidField("body", "", fmt.Sprintf("items.%d.base64", k), "must be base64")
 		case item.TTL < 0:
 			return nil, api.InvalidField("body", "", fmt.Sprintf("items.%d.ttl", k), "must not be negative")
 		}
 		puts[k] = store.Put{Key: string(key), Value: string(value), TTL: item.TTL.Std()}
+		seen[puts[k].Key] = true
 	}
 	return puts, nil
 }

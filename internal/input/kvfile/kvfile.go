@@ -40,10 +40,11 @@ type Entry struct {
 	Line int
 }
 
-// Reader reads entries. The begin and end marks of an export are optional, and checked if present.
+// Reader reads entries, and refuses a key that it has read before. The begin and end marks of an export are optional, and checked if present.
 type Reader struct {
 	name    string
 	scanner *scanner
+	seen    seenKeys
 
 	hasObjects bool
 	isInExport bool
@@ -52,7 +53,7 @@ type Reader struct {
 
 // NewReader reads r, which errors call by its name.
 func NewReader(r io.Reader, name string) *Reader {
-	return &Reader{name: name, scanner: newScanner(r, name)}
+	return &Reader{name: name, scanner: newScanner(r, name), seen: newSeenKeys()}
 }
 
 // Next returns the next entry, io.EOF, or a [textfile.Error].
@@ -140,6 +141,9 @@ func (r *Reader) entry(o *object) (Entry, error) {
 		}
 	}
 
+	if err := r.seen.add(r.name, e); err != nil {
+		return Entry{}, err
+	}
 	r.keys++
 	return e, nil
 }

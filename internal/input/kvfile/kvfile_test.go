@@ -112,8 +112,8 @@ func TestEveryFormGivesTheSameEntries(t *testing.T) {
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var text, want strings.Builder
-		for range 1 + random.IntN(6) {
-			key, value := words[random.IntN(len(words))], words[random.IntN(len(words))]
+		for n := range 1 + random.IntN(6) {
+			key, value := fmt.Sprint(words[random.IntN(len(words))], n), words[random.IntN(len(words))]
 			line, _ := json.Marshal(map[string]string{"key": key, "value": value})
 			fmt.Fprintf(&text, "%s%s", line, strings.Repeat("\n", 1+random.IntN(2)))
 			fmt.Fprintf(&want, "%s=%s;", key, value)
