@@ -245,6 +245,11 @@ func (r *Reconciler) failed(ctx context.Context, group string, c fsm.Command, er
 	if ctx.Err() != nil {
 		return
 	}
+	if _, isProgress := c.(fsm.AdvanceRollout); isProgress && fsm.KindOf(err) == fsm.StaleRevision {
+		r.cfg.Log.Debug("a node's report or a user has changed the rollout; will replan", "group", group)
+		return
+	}
+
 	r.cfg.Metrics.failures.WithLabelValues(loopReconciler).Inc()
 	r.cfg.Log.Warn("proposal failed; will replan", "group", group, "command", c.Name(), "error", err)
 }
