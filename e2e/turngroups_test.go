@@ -46,7 +46,7 @@ func TestAGroupSendsToAnotherOnceItIsListed(t *testing.T) {
 		t.Fatalf("status %d: %s, %v", status, text, err)
 	}
 	await("anna in group billing", "durable", "messages", "app", "order-1")
-	await("add app to the --senders of group billing", "status")
+	await("group billing does not accept its messages", "status")
 
 	s.run("group", "update", "billing", "--senders", "app")
 	s.run("durable", "retry", "app", "order-1")
@@ -56,7 +56,7 @@ func TestAGroupSendsToAnotherOnceItIsListed(t *testing.T) {
 	if status, text, err := askApp(s, "POST", "/keys/order-2", `"pen"`); status != http.StatusOK {
 		t.Fatalf("status %d: %s, %v", status, text, err)
 	}
-	await("does not have app in its --senders", "durable", "messages", "app", "order-2")
+	await("does not accept messages from group app", "durable", "messages", "app", "order-2")
 	await("discarded 1 message", "durable", "discard", "app", "order-2", "--to", "anna", "--to-group", "billing")
 
 	s.run("group", "delete", "billing")

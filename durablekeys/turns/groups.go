@@ -104,7 +104,7 @@ func (r *Runner) sendToGroup(ctx context.Context, d delivery) entries.BatchOutco
 }
 
 func errNotAllowed(from, to string) error {
-	return fsm.Errorf(durablekeys.NotAllowed, "", "", "group %s does not exist, or does not have %s in its --senders", to, from)
+	return fsm.Errorf(durablekeys.NotAllowed, "", "", "group %s does not exist, or does not accept messages from group %s", to, from)
 }
 
 // guard makes a step for another group's delivery check both groups under the shard's lock. The store compares the receiver's ID.

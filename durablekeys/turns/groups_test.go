@@ -90,9 +90,9 @@ func TestMessagesWaitUntilTheOtherGroupAcceptsThem(t *testing.T) {
 			reason string
 		}{
 			{func() {}, "does not exist"},
-			{func() { w.putBilling(handlesGroups) }, "--senders"},
+			{func() { w.putBilling(handlesGroups) }, "does not accept messages from"},
 			{func() { w.putBilling(nil, group) }, "--handles groups"},
-			{func() { w.putBilling(handlesGroups) }, "--senders"},
+			{func() { w.putBilling(handlesGroups) }, "does not accept messages from"},
 			{func() {
 				w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: billingData, AlarmsPaused: true}})
 				g, _ := w.State().Groups.Get(billing)
@@ -145,7 +145,7 @@ func TestAWithdrawalStopsTheNextMessageButNoRepeat(t *testing.T) {
 		release()
 		pass(5 * time.Second)
 		w.wantBilled("b", "1")
-		w.wantWaiting("a", 2, "--senders")
+		w.wantWaiting("a", 2, "does not accept messages from")
 
 		w.repair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages, ToGroup: billing, To: "b"})
 		w.wantNothingLeft()

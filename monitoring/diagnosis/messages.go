@@ -59,9 +59,12 @@ func (d *diagnosis) explainRefusal(sender string, messages Messages) (cause, hin
 		switch {
 		case m.ToGroup == "":
 		case !exists:
-			return "messages to a group that does not exist wait", "create the group, or discard them"
+			return "messages to a group that does not exist wait", "check the group's name in the program; then create the group, or discard them"
 		case !d.State.MaySend(sender, g.Name):
-			return "group " + g.Name + " does not accept its messages, so they wait", "add " + sender + " to the --senders of group " + g.Name
+			// The hint must not propose to admit the sender: it may be a staging copy, whose messages would reach production at once.
+			return "group " + g.Name + " does not accept its messages, so they wait",
+				"check which group the program of " + sender + " should send to: a staging or test copy needs a receiver of its own, " +
+					"and its waiting messages should be discarded; docs/reference/turns.md#other-groups explains who may send"
 		case !d.handlesGroups(g):
 			return "the version of group " + g.Name + " does not handle other groups' messages, so they wait", "deploy group " + g.Name + " with --handles groups"
 		}

@@ -66,3 +66,21 @@ func TestLateMessages(t *testing.T) {
 		t.Errorf("during a pause, the findings are %v", found)
 	}
 }
+
+// A refused sender may be a staging copy, whose waiting messages would reach production as soon as it is admitted.
+func TestNoHintAdmitsARefusedSender(t *testing.T) {
+	c := newDurableCluster(t)
+	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "bank", Driver: "process", Command: "/bank", Turns: true}})
+	g, _ := c.State().Groups.Get("lots")
+	sender := *g
+	sender.Template, sender.Version = "bank", 0
+	c.Must(fsm.PutGroup{Group: sender}, fsm.PutGroup{Group: fsm.Group{Name: "billing", Template: g.Template}})
+	c.reportMessages("n2", diagnosis.Messages{Failing: 1, Examples: []diagnosis.FailingMessage{{ToGroup: "billing", Due: c.in.Now.Add(-time.Hour)}}})
+
+	p := c.findingsOfLots()["alarms_failing"]
+	contains(t, p.Message, "group billing does not accept its messages")
+	contains(t, p.Hint, "a staging or test copy needs a receiver of its own")
+	if strings.Contains(p.Message+p.Hint, "--senders") {
+		t.Errorf("the finding is %+v", p)
+	}
+}
