@@ -140,6 +140,28 @@ paceline() {
 	}
 }
 
+// TestCommandsBesideDevNameTheirCluster deletes a secret that dev and the cluster of the login both have.
+func TestCommandsBesideDevNameTheirCluster(t *testing.T) {
+	t.Parallel()
+	alone(t, within+`
+paceline agent --data-dir data --port-base 7800 --open-api >node.log 2>&1 &
+until_ok paceline health --ready -e 127.0.0.1:7800
+mkdir config; export PACELINE_LOGIN_FILE=$PWD/config/login.json
+echo '{"endpoints": ["http://127.0.0.1:7800"]}' >$PACELINE_LOGIN_FILE; chmod 600 $PACELINE_LOGIN_FILE
+echo production | paceline secret set key
+paceline dev --nodes 1 >dev.log 2>&1 & dev=$!
+until_ok grep -q 'cluster ready' dev.log
+echo dev | paceline secret set key -e 127.0.0.1:7700
+
+paceline secret delete key 2>&1 | grep 'for dev, add --endpoint 127.0.0.1:7700'
+paceline secret delete key --endpoint 127.0.0.1:7700
+paceline secret list 2>note | grep key
+grep 'using the cluster at http://127.0.0.1:7800' note
+
+kill -INT $dev; wait $dev
+paceline secret delete key`)
+}
+
 func TestDevSavesBackupsToItsDirectory(t *testing.T) {
 	t.Parallel()
 	alone(t, within+`

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pacelinehq/paceline/cmd/app/devdir"
 	"github.com/pacelinehq/paceline/cmd/app/sample"
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/node"
@@ -40,7 +41,7 @@ func Main(version string, added ...*config.AddedServer) int {
 		return sample.Main(ctx, args[1:], os.Getenv, os.Stdout)
 	}
 
-	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version)}
+	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version), RunningDevs: devdir.Running}
 	o.OmitVerbs = len(args) > 0 && args[0] == "agent"
 
 	predecessor, args := upgrade.Inherit(args)

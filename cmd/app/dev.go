@@ -66,7 +66,8 @@ func devCommand(version string) *cobra.Command {
 127.0.0.1:7700, 7710, 7720 and so on, the proxies on 7780, 7781, 7782, and DNS on 7753. Ctrl-C or closing the
 terminal stops the cluster and all its instances, and a start cleans up after a dev that was killed. Without
 --data-dir, all data is discarded on exit. To run a second cluster on the same machine, use a --port-base that
-is 100 higher.
+is 100 higher. While dev runs and a login is saved, a command that changes something needs --endpoint or
+PACELINE_ENDPOINTS, except the deploy of a folder, which goes to the cluster of the login.
 
 With PATH, it also runs that program from its source, as you and with your environment, at http://127.0.0.1:7780.
 PATH is a folder or one executable. The command, its variables and the service's settings come from the folder's
@@ -174,6 +175,10 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	}
 	var stopErr error
 	defer func() { err = errors.Join(err, stopErr, closeDevDir(temp, stopErr == nil)) }()
+
+	if err := temp.Announce(fmt.Sprintf("127.0.0.1:%d", o.base)); err != nil {
+		return err
+	}
 
 	dir := temp.Nodes()
 	if o.dataDir == "" {

@@ -116,6 +116,8 @@ type Options struct {
 	Args []string
 	// OmitVerbs leaves out the commands that use the API. A node would keep them in memory for its whole life.
 	OmitVerbs bool
+	// RunningDevs returns the API addresses of the user's running `paceline dev` processes; nil for none.
+	RunningDevs func() []string
 }
 
 // New returns the root command with the commands that need only the API. The caller may add others; [Run] executes it.
@@ -127,6 +129,7 @@ func New(o Options) *cobra.Command {
 		o.Now = time.Now
 	}
 	env := command.NewEnv(o.In, output.New(o.Out, o.Err, o.Env, o.Now), o.Env, o.Version)
+	env.Cluster.RunningDevs = o.RunningDevs
 
 	root := newRoot(env)
 	root.SetIn(o.In)
@@ -183,6 +186,8 @@ func newRoot(env *command.Env) *cobra.Command {
 		case *wantsVersion:
 			return versionCommand(env).RunE(cmd, args)
 		}
+
+		env.Cluster.Intend(command.Reads)
 		return monitorcmd.StatusOrHelp(env, cmd)
 	}
 	return root

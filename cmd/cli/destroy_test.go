@@ -33,7 +33,7 @@ import (
 var destroyingVerbs = strings.Fields("abandon api apply cancel delete deploy discard down erase import put recover remove reset restore revert set up update")
 
 // harmlessWrites are the commands that may send more than GET without naming the cluster.
-var harmlessWrites = []string{"backtest", "backup save", "cluster snapshot save", "instance heartbeat", "run"}
+var harmlessWrites = []string{"backtest", "backup save", "cluster snapshot save", "group advise", "instance heartbeat", "run"}
 
 // leaves returns the commands that have none below them.
 func leaves(c *cobra.Command) (list []*cobra.Command) {

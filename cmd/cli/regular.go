@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -29,31 +30,44 @@ func regularize(env *command.Env, cmd *cobra.Command) {
 	if cmd.Use == "list [GROUP]" {
 		acceptGroupFlag(cmd)
 	}
-	nameCluster(env, cmd)
+	declareIntent(env, cmd)
 	acceptBothNameForms(cmd)
 	completeFlags(env, cmd)
 }
 
-// quietVerbs delete and overwrite nothing in a cluster.
-var quietVerbs = strings.Fields(`
-	activities authority backtest config cost decisions diff events export get health heartbeat invitations list logs
-	lookup messages plan ps push replay save show stats status suspensions top ui verify versions watch why`)
+// readingVerbs change nothing in a cluster.
+var readingVerbs = strings.Fields(`
+	activities advise authority backtest config cost decisions diff events export get health invitations list logs lookup
+	messages plan ps replay save save-turn show stats status suspensions tasks top turns verify versions watch why`)
 
-// programRunners leave standard error to the program that they run.
-var programRunners = []string{"paceline run", "paceline exec", "paceline compose run", "paceline compose exec"}
+// quietCommands leave standard error to the program that they run, or that runs them.
+var quietCommands = []string{
+	"paceline run", "paceline exec", "paceline compose run", "paceline compose exec", "paceline instance heartbeat", "paceline metrics push",
+}
 
-// nameCluster makes a command name a cluster that is not local before it asks or sends anything. That is the default, so
-// that no new command can forget it.
-func nameCluster(env *command.Env, cmd *cobra.Command) {
-	if slices.Contains(quietVerbs, cmd.Name()) || slices.Contains(programRunners, cmd.CommandPath()) {
-		return
-	}
-
+// declareIntent makes a command declare its intent before it asks or sends anything.
+func declareIntent(env *command.Env, cmd *cobra.Command) {
 	run := cmd.RunE
 	cmd.RunE = func(c *cobra.Command, args []string) error {
-		env.Cluster.NameCluster()
+		env.Cluster.Intend(intentOf(c, args))
 		return run(c, args)
 	}
+}
+
+// intentOf returns what a command line does to its cluster. The default is a change, so that no new command can forget to say so.
+func intentOf(cmd *cobra.Command, args []string) command.Intent {
+	isDryRun, _ := cmd.Flags().GetBool("dry-run") // false without such a flag
+	isRawRead := cmd.CommandPath() == "paceline api" && slices.Contains([]string{http.MethodGet, http.MethodHead}, strings.ToUpper(args[0]))
+
+	switch {
+	case slices.Contains(readingVerbs, cmd.Name()):
+		return command.Reads
+	case slices.Contains(quietCommands, cmd.CommandPath()):
+		return command.ChangesQuietly
+	case isDryRun || isRawRead:
+		return command.Inspects
+	}
+	return command.Changes
 }
 
 // addSynonym lets a noun's verb be called by another name, unless that is a verb of its own.

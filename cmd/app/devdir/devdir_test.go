@@ -134,3 +134,29 @@ func TestSweepSparesAllButLeftovers(t *testing.T) {
 		})
 	}
 }
+
+func TestRunningListsOnlyTheUsersLiveDevs(t *testing.T) {
+	for name, c := range map[string]struct {
+		then func(*devdir.Dir) error
+		want []string
+	}{
+		"running":            {func(*devdir.Dir) error { return nil }, []string{"127.0.0.1:7700"}},
+		"killed":             {then: (*devdir.Dir).Kill},
+		"closed":             {then: func(d *devdir.Dir) error { return d.Close(func(string, bool) error { return nil }) }},
+		"writable by others": {then: func(d *devdir.Dir) error { return os.Chmod(d.Path(), 0o777) }},
+		"without an address": {then: func(d *devdir.Dir) error { return d.Announce("\x1b[2J") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("TMPDIR", t.TempDir())
+			d, err := devdir.Make("")
+			must(t, err)
+			defer d.Kill() //nolint:errcheck // it may be closed
+			must(t, d.Announce("127.0.0.1:7700"))
+			must(t, c.then(d))
+
+			if got := devdir.Running(); !slices.Equal(got, c.want) {
+				t.Errorf("running: %q, want %q", got, c.want)
+			}
+		})
+	}
+}

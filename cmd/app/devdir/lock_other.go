@@ -7,3 +7,5 @@ import "os"
 func lock(*os.File) bool { return false }
 
 func tryLock(*os.File) bool { return false }
+
+func isLocked(string) bool { return false }

@@ -18,14 +18,8 @@ const maxMarker = 16 << 10
 // isWanted reports true becomes the user's instead: it only loses its marker.
 func Leftovers(isWanted func(dir string) bool) iter.Seq[*Dir] {
 	return func(yield func(*Dir) bool) {
-		parent, err := tempDir()
-		if err != nil {
-			return // Make reports it
-		}
-
-		entries, _ := os.ReadDir(parent) // it may be closed to listing
-		for _, entry := range entries {
-			d := lockLeftover(filepath.Join(parent, entry.Name()))
+		for _, path := range ownDirs() {
+			d := lockLeftover(path)
 			switch {
 			case d == nil:
 			case isWanted(d.path):
@@ -38,20 +32,33 @@ func Leftovers(isWanted func(dir string) bool) iter.Seq[*Dir] {
 	}
 }
 
-// lockLeftover returns the directory at a path, locked, if a dev of this user has left it; otherwise nil.
-func lockLeftover(path string) *Dir {
-	name := filepath.Join(path, markerFile)
-	if !strings.HasPrefix(filepath.Base(path), prefix) || !isOwn(path, fs.ModeDir) || !isOwn(name, 0) {
-		return nil
+// ownDirs returns the directories of this user's devs, whether they run or not.
+func ownDirs() (paths []string) {
+	parent, err := tempDir()
+	if err != nil {
+		return nil // Make reports it
 	}
 
+	entries, _ := os.ReadDir(parent) // it may be closed to listing
+	for _, entry := range entries {
+		path := filepath.Join(parent, entry.Name())
+		if strings.HasPrefix(entry.Name(), prefix) && isOwn(path, fs.ModeDir) && isOwn(filepath.Join(path, markerFile), 0) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// lockLeftover returns one of [ownDirs], locked, if its dev has left it; otherwise nil.
+func lockLeftover(path string) *Dir {
+	name := filepath.Join(path, markerFile)
 	marker, err := os.OpenFile(name, os.O_RDWR, 0) //archtest:ok a lock, for which NFS needs write access
 	if err != nil {
 		return nil
 	}
 
 	var text []byte
-	if tryLock(marker) && isOwn(name, 0) { // another start may just have removed it
+	if tryLock(marker) && isOwn(path, fs.ModeDir) && isOwn(name, 0) { // another start may just have removed it
 		text, _ = io.ReadAll(io.LimitReader(marker, maxMarker)) // without its text, the directory stays
 	}
 

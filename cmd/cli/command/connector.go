@@ -26,15 +26,20 @@ type Connector struct {
 	Endpoints []string
 	Timeout   time.Duration
 	token     string
+	// RunningDevs returns the API addresses of the user's running `paceline dev` processes; nil for none.
+	RunningDevs func() []string
 
 	out       *output.Printer
 	getenv    func(string) string
 	userAgent string
 
-	warned     atomic.Bool // the warning about a stale response was printed
-	reached    atomic.Bool // a node has accepted a request
-	mustName   atomic.Bool // the next client's cluster is to be named
-	namesLocal atomic.Bool // even if it is local
+	// They are set before the command connects.
+	intent        Intent
+	deploysFolder bool
+
+	warned  atomic.Bool // the warning about a stale response was printed
+	reached atomic.Bool // a node has accepted a request
+	named   atomic.Bool // the first client was made, and its cluster named if necessary
 }
 
 // AddFlags adds --endpoint, --token and --timeout.
@@ -80,21 +85,11 @@ func (conn *Connector) newClient(named []string, timeout time.Duration) (*client
 	}
 
 	isOfLogin := len(endpoints) > 0 && len(named) == 0 && !conn.HasNamedEndpoints()
-	name := DescribeCluster(c.Endpoints(), isOfLogin)
-	if name == "" && conn.namesLocal.Load() {
-		name = c.Endpoints()[0]
-	}
-	if conn.mustName.Swap(false) && name != "" {
-		conn.out.Notef("using the cluster at %s", name)
+	if err := conn.confirmCluster(c.Endpoints(), isOfLogin); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
-
-// NameCluster makes the next connection name its cluster on standard error, unless that is local.
-func (conn *Connector) NameCluster() { conn.mustName.Store(true) }
-
-// NameLocalCluster extends [Connector.NameCluster] to a local cluster.
-func (conn *Connector) NameLocalCluster() { conn.namesLocal.Store(true) }
 
 // DescribeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
 // behind a tunnel, and nothing in the terminal shows it.

@@ -70,7 +70,7 @@ func prepareFolder(env *command.Env, args []string) error {
 			WithHint("name a folder that has one, as in paceline deploy ./cart; or a group and its program, as in paceline deploy web . --route")
 	}
 
-	env.Cluster.NameLocalCluster()
+	env.Cluster.DeployFolder()
 	return nil
 }
 
