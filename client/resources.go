@@ -299,6 +299,7 @@ func (c *Client) LeaveNode(ctx context.Context, name string, opts ...Option) err
 }
 
 // AcknowledgeLoss ends the findings changes_lost and changes_in_doubt of a node. The files that it has saved stay.
+// It also makes a node serve that has founded an empty cluster at the address of another cluster's member.
 func (c *Client) AcknowledgeLoss(ctx context.Context, node string, opts ...Option) (*Done, error) {
 	return c.exchange[Done](ctx, http.MethodPost, path("nodes", node, "acknowledge"), nil, opts)
 }

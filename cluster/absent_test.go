@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -105,6 +106,11 @@ func TestSecondClusterIsReported(t *testing.T) {
 			}
 			reports(t, second, cluster.ForeignPeer{Address: "127.0.0.1"})
 
+			other.until("it stops serving", func() bool { return second.SecondCluster() != nil })
+			if second.Confirmed() || second.Ready() == nil || second.Status().Problem == "" {
+				t.Error("the second cluster serves")
+			}
+
 			other.kill(second)
 			reports(t, f.nodes[1])
 		})
@@ -121,4 +127,44 @@ func reports(t *testing.T, n *node, want ...cluster.ForeignPeer) {
 		}
 		return nil
 	})
+}
+
+func TestOnlyAnEmptyLoneFounderStopsServing(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for name, end := range map[string]func(t *testing.T, old, fresh *fleet){
+		"acknowledged": func(t *testing.T, _, fresh *fleet) {
+			if n := fresh.nodes[0]; !n.AcknowledgeSecondCluster() || n.AcknowledgeSecondCluster() {
+				t.Error("only the first acknowledgement should find the node stopped")
+			}
+		},
+		"with data": func(t *testing.T, _, fresh *fleet) {
+			if _, err := fresh.nodes[0].Propose(t.Context(), fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders"}}); err != nil {
+				t.Fatal(err)
+			}
+		},
+		"with a peer": func(_ *testing.T, _, fresh *fleet) {
+			fresh.start(fresh.add(1, hasty, func(c *cluster.Config) { c.Join = []string{fresh.nodes[0].cfg.GossipAddr} }))
+		},
+		"after the old nodes have stopped": func(t *testing.T, old, _ *fleet) {
+			old.kill(old.nodes[1])
+			old.kill(old.nodes[2])
+			async.Sleep(t.Context(), time.Minute)
+		},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			old := grown(t, 3, hasty)
+			first := old.nodes[0]
+			old.stop(first)
+
+			fresh := running(t, 1, hasty)
+			second := fresh.nodes[0]
+			fresh.stop(second)
+			second.cfg.PeerAddr, second.cfg.Join = first.cfg.PeerAddr, nil
+			fresh.start(second)
+			fresh.until("it stops serving", func() bool { return second.SecondCluster() != nil })
+
+			end(t, old, fresh)
+			fresh.until("it serves", func() bool { return second.Ready() == nil && second.Confirmed() && second.Status().Problem == "" })
+		})
+	}
 }

@@ -25,11 +25,13 @@ type ForeignPeer struct {
 
 // foreignPeers notices a second cluster, such as a first node founds when it restarts on an empty
 // disk. The old cluster dials its absent members and finds the new one; the new one sees those
-// connections. Both only report it: neither can tell which of the two should exist.
+// connections. Both report it, and the new one stops serving while it is empty; see [Cluster.SecondCluster].
 type foreignPeers struct {
 	*process
 	keys  *keyring
 	found atomic.Pointer[[]ForeignPeer]
+	// isAcknowledged is set once a user has said that this node is meant to be a new cluster.
+	isAcknowledged atomic.Bool
 	// sightings are the members at whose address another cluster responds. Only watch uses them.
 	sightings map[absentMember]sighting
 }
@@ -55,8 +57,8 @@ func (f *foreignPeers) list() []ForeignPeer {
 // watch looks for other clusters until ctx ends.
 func (f *foreignPeers) watch(ctx context.Context) {
 	for async.Sleep(ctx, f.cfg.Timing.Rejoin) {
-		if f.dir.me().Cluster == "" || f.keys.HasKey() != f.keys.Closed() {
-			continue // while a cluster is being founded or secured, other messages name different keys
+		if !f.canTell() {
+			continue
 		}
 
 		f.probe(ctx)
@@ -64,6 +66,11 @@ func (f *foreignPeers) watch(ctx context.Context) {
 		f.logNew(found)
 		f.found.Store(&found)
 	}
+}
+
+// canTell reports whether another key or ID means another cluster. While a cluster is being founded or secured, it does not.
+func (f *foreignPeers) canTell() bool {
+	return f.dir.me().Cluster != "" && f.keys.HasKey() == f.keys.Closed()
 }
 
 // absent returns the members that are down, and those that were removed for that.
@@ -162,20 +169,21 @@ func (f *foreignPeers) visitors() (list []ForeignPeer) {
 	return slices.CompactFunc(list, func(a, b ForeignPeer) bool { return a.Address == b.Address })
 }
 
+// rejoinSteps bring a node that has founded a second cluster back into the original one.
+const rejoinSteps = "stop it, " + moveDataAside + ", and start it with the command that `paceline node invite` prints on a member of the original cluster, adding its old --name and --zone"
+
 // logNew logs what was not found the last time.
 func (f *foreignPeers) logNew(found []ForeignPeer) {
-	const rejoin = "stop it, " + moveDataAside + ", and start it with the command that `paceline node invite` prints on a member of the original cluster, adding its old --name and --zone"
-
 	before := f.list()
 	for _, p := range found {
 		switch {
 		case slices.Contains(before, p):
 		case p.Node != "":
 			f.log.Warn("another cluster responds at the address of a member", "member", p.Node, "address", p.Address,
-				"hint", "if that node lost its data directory and founded a second cluster: "+rejoin)
+				"hint", "if that node lost its data directory and founded a second cluster: "+rejoinSteps)
 		default:
 			f.log.Warn("a node of another cluster keeps connecting to this one", "remote", p.Address,
-				"hint", "if this node lost its data directory and founded a second cluster: "+rejoin)
+				"hint", "if this node lost its data directory and founded a second cluster: "+rejoinSteps)
 		}
 	}
 }

@@ -111,6 +111,7 @@ func quorumOf(members []Member) (q Quorum) {
 func (c *Cluster) trouble() string {
 	waiting, _ := c.self.waiting.Load().(string)
 	isBelowLevel := c.State().Level() > 0 && !c.HasLevel()
+	second := c.SecondCluster()
 	switch now, stop := c.consensus.status(), c.replica.stop.Load(); {
 	case c.Err() != nil:
 		return c.Err().Error()
@@ -124,6 +125,8 @@ func (c *Cluster) trouble() string {
 		return "the disk has stalled, so the node has withdrawn from Raft: " + now.diskFailure.Error()
 	case now.stalled || now.isMirrored:
 		return "the disk has stalled"
+	case second != nil:
+		return second.Error() + "; " + c.secondClusterHint()
 	case hasLeader(c.consensus) && isBelowLevel:
 		refusal := c.errBelowLevel()
 		return refusal.Error() + "; " + refusal.Hint
@@ -173,10 +176,10 @@ func (c *Cluster) Ready() error {
 		return errHanging()
 	case !hasLeader(c.consensus):
 		return errLeaderless()
-	case !c.Confirmed():
+	case !c.reads.Confirmed():
 		return errUnconfirmed()
 	}
-	return nil
+	return c.SecondCluster()
 }
 
 // DiskFailure returns the error of the write that has taken this node out of Raft, or nil. Once the disk accepts writes

@@ -108,6 +108,9 @@ type Config struct {
 	// AcknowledgeLoss has a node stop reporting the changes that it has given up, and returns how many losses that
 	// ends; nil refuses it as unavailable.
 	AcknowledgeLoss func(ctx context.Context, node string) (int, error)
+	// AcknowledgeSecondCluster makes this node serve although another cluster expects a member at its address, and reports
+	// whether it had stopped for that reason; nil if it never does.
+	AcknowledgeSecondCluster func() bool
 	// SetAside reaches the replicas that the nodes have saved to files; nil refuses it as unavailable.
 	SetAside keyspaceapi.SetAside
 	// Inviter lets machines join the cluster; nil refuses it as unavailable.

@@ -31,7 +31,7 @@ func TestOnlyPublicAndEarlyRoutesRespondBelowTheLevel(t *testing.T) {
 
 			isRefused := w.Code == http.StatusServiceUnavailable && strings.Contains(w.Body.String(), "does not serve yet")
 			isEarly := slices.Contains(early, r.ID)
-			mustRespond := isEarly || r.Access == httpapi.Public
+			mustRespond := isEarly || r.ID == "acknowledge-loss" || r.Access == httpapi.Public
 			if isRefused == mustRespond || (isEarly && w.Code != http.StatusOK) {
 				t.Errorf("%s, %s: %d %.200s", name, r.ID, w.Code, w.Body)
 			}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -21,6 +22,7 @@ func (g gate) isOpen() bool {
 }
 
 // apiCluster is the cluster for the API. The level alone would let requests overtake the start of the components that they use.
+// A node that has founded a second cluster by accident refuses the same routes.
 type apiCluster struct {
 	portGuard
 	node    string
@@ -28,7 +30,7 @@ type apiCluster struct {
 }
 
 // HasLevel implements [httpapi.Cluster].
-func (c apiCluster) HasLevel() bool { return c.started.isOpen() }
+func (c apiCluster) HasLevel() bool { return c.started.isOpen() && c.SecondCluster() == nil }
 
 // AwaitLevel implements [httpapi.Cluster].
 func (c apiCluster) AwaitLevel(ctx context.Context) error {
@@ -38,8 +40,19 @@ func (c apiCluster) AwaitLevel(ctx context.Context) error {
 
 	select {
 	case <-c.started:
-		return nil
+		return c.SecondCluster()
 	case <-ctx.Done():
 		return fsm.Errorf(fsm.Unavailable, "node", c.node, "does not serve: it is starting or stopping").WithHint("try again, or use another node")
 	}
+}
+
+// redisCluster is the cluster for the Redis ports.
+type redisCluster struct{ *cluster.Cluster }
+
+// Propose refuses on an accidental second cluster, where the first Redis command would otherwise create the keyspace "default".
+func (c redisCluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	if err := c.SecondCluster(); err != nil {
+		return fsm.Result{}, err
+	}
+	return c.Cluster.Propose(ctx, cmd)
 }

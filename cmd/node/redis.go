@@ -65,7 +65,7 @@ func (n *Node) newRedis() error {
 		return addresses.Of(ctx, node)
 	}
 	cfg := resp.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: ports.broker,
+		Node: n.cfg.Name, Cluster: redisCluster{n.cluster}, Store: n.store, Commands: n.commands, Broker: ports.broker,
 		Authorize: redisLogin(n.api, n.access, n.trail), Secure: n.access.SecureRedis,
 		Direct: direct, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
 	}

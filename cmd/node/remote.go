@@ -64,6 +64,7 @@ func (r *remotes) connect(c *cluster.Cluster) {
 func (r *remotes) supply(c *httpapi.Config, members *cluster.Cluster) {
 	c.AccessLogs = r.accessLogs
 	c.AcknowledgeLoss = r.losses.Acknowledge
+	c.AcknowledgeSecondCluster = members.AcknowledgeSecondCluster
 	c.Consoles = r.consoles
 	c.DurableRanker = r.busyKeys
 	c.Fleet = fleet{members, r.checks}

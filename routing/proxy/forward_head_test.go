@@ -90,6 +90,10 @@ func TestUnconfirmedRoutes(t *testing.T) {
 	if r := f.ask("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n"); r.StatusCode != 404 {
 		t.Errorf("once confirmed it got %d", r.StatusCode)
 	}
+	c.Unconfirmed.Store(true)
+	if r := f.ask("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n"); r.StatusCode != 503 {
+		t.Errorf("as a second cluster it got %d", r.StatusCode)
+	}
 }
 
 // The proxy's own answers have the form that every other part of the product

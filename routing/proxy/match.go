@@ -145,5 +145,5 @@ func (pl *plan) unrouted() problem.Response {
 		return problem.Response{Status: http.StatusNotFound, Code: "not_found", Message: "no service matches this host and path"}
 	}
 	return problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", RetryAfter: time.Second,
-		Message: "no service on this node matches this host and path, but no leader has confirmed the node's state since it started"}
+		Message: "no service on this node matches this host and path, but the node's state may be incomplete; see `paceline status`"}
 }

@@ -134,9 +134,9 @@ func (p *planner) caughtUp() *plan {
 	return p.current.Load()
 }
 
-// isBehind reports whether a service has changed, or a leader has confirmed the state, since a plan was made.
+// isBehind reports whether a service has changed, or whether the state is confirmed, since a plan was made.
 func (p *planner) isBehind(pl *plan) bool {
-	if !pl.complete && p.cfg.Cluster.Confirmed() {
+	if pl.complete != p.cfg.Cluster.Confirmed() {
 		return true
 	}
 	return pl.digest != p.cfg.Cluster.State().ServiceIndexes.Digest()

@@ -149,7 +149,7 @@ If it holds a volume, move that first with "paceline volume move".`
 }
 
 func nodeAcknowledge(env *command.Env) *cobra.Command {
-	cmd := env.Verb("acknowledge NAME", "Acknowledge the lost changes that a node reports", "paceline node acknowledge n2", command.Exactly(1),
+	cmd := env.Verb("acknowledge NAME", "Acknowledge a node's lost changes, or that it is a new cluster", "paceline node acknowledge n2", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			done, err := c.AcknowledgeLoss(ctx, args[0])
 			if err != nil {
@@ -159,7 +159,10 @@ func nodeAcknowledge(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = `End the findings changes_lost and changes_in_doubt of a node. After a voter's disk was reverted, a node
 may have had changes that the cluster lacks, and "paceline status" lists them. First repeat those that you need,
-above all revocations: this command restores nothing. The saved files stay in log.set-aside in the node's data directory.`
+above all revocations: this command restores nothing. The saved files stay in log.set-aside in the node's data directory.
+
+A node that has founded an empty cluster does not serve while another cluster keeps connecting to it, because
+it has probably lost its data directory. If the new cluster is intended, run this command on that node.`
 	return env.Complete(cmd, command.NodeNames)
 }
 

@@ -23,10 +23,11 @@ type Deps struct {
 	Evidence func(context.Context) diagnosis.Evidence
 
 	// The rest may be nil.
-	AskToLeave      func(ctx context.Context, node string) error
-	AcknowledgeLoss func(ctx context.Context, node string) (int, error)
-	Fleet           Fleet
-	NodeMetrics     func(ctx context.Context, node string) ([]byte, error)
+	AskToLeave               func(ctx context.Context, node string) error
+	AcknowledgeLoss          func(ctx context.Context, node string) (int, error)
+	AcknowledgeSecondCluster func() bool
+	Fleet                    Fleet
+	NodeMetrics              func(ctx context.Context, node string) ([]byte, error)
 }
 
 // Handlers serves the routes of this package.
@@ -38,6 +39,9 @@ type Handlers struct {
 func New(deps Deps) *Handlers {
 	if deps.AcknowledgeLoss == nil {
 		deps.AcknowledgeLoss = noLosses
+	}
+	if deps.AcknowledgeSecondCluster == nil {
+		deps.AcknowledgeSecondCluster = func() bool { return false }
 	}
 	if deps.Fleet == nil {
 		deps.Fleet = noFleet{}

@@ -31,8 +31,8 @@ func (h *Handlers) NodeRoutes() []*api.Route {
 			Access: api.Operator, Read: true, Answer: client.DrainStatus{}, Handle: h.getDrainStatus},
 		{ID: "undrain-node", Method: http.MethodPost, Path: one + "/undrain", Tag: tag, Summary: "Allow instances to be placed on a node again",
 			Access: api.Operator, Write: true, Body: client.DrainRequest{}, BodyOptional: true, Answer: fsm.Node{}, Target: nodeTarget, ETag: api.ETagOfRow, Handle: drainNode(false)},
-		{ID: "acknowledge-loss", Noted: true, Method: http.MethodPost, Path: one + "/acknowledge", Tag: tag, Summary: "Acknowledge the lost changes that a node reports",
-			Access: api.Admin, Write: true, Answer: client.Done{}, Target: nodeTarget, Handle: h.acknowledgeLoss},
+		{ID: "acknowledge-loss", Noted: true, Method: http.MethodPost, Path: one + "/acknowledge", Tag: tag, Summary: "Acknowledge a node's lost changes, or that it is a new cluster",
+			Access: api.Admin, Early: true, Write: true, Answer: client.Done{}, Target: nodeTarget, Handle: h.acknowledgeLoss},
 		{ID: "leave-node", Noted: true, Method: http.MethodPost, Path: one + "/leave", Tag: tag, Summary: "Make a running node leave the cluster",
 			Access: api.Admin, Write: true, Timeout: limits.LeaveTimeout, Answer: client.Done{}, Target: nodeTarget, Handle: h.leaveNode},
 		{ID: "remove-node", Noted: true, Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Remove a node that is permanently gone",
@@ -77,6 +77,10 @@ func (h *Handlers) acknowledgeLoss(c *api.Call) error {
 	_, n, err := api.StateWith(c, findNode)
 	if err != nil {
 		return err
+	}
+
+	if h.deps.AcknowledgeSecondCluster() { // such a cluster has no other node
+		return c.JSON(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s serves as a new cluster", n.Name)})
 	}
 
 	count, err := h.deps.AcknowledgeLoss(c.Ctx, n.Name)
