@@ -65,8 +65,9 @@ type Config struct {
 // Client talks to a cluster. It is safe for concurrent use.
 type Client struct {
 	endpoints []string
-	current   atomic.Uint32 // the endpoint that answered last
-	isStale   atomic.Bool   // its last response came from an old state
+	current   atomic.Uint32   // the endpoint that answered last
+	isStale   atomic.Bool     // its last response came from an old state
+	heard     []atomic.Uint64 // for each endpoint, a count that grows with whatever it sends
 	token     string
 	local     localTokens
 	agent     string
@@ -93,6 +94,7 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.endpoints = append(c.endpoints, base)
 	}
+	c.heard = make([]atomic.Uint64, len(c.endpoints))
 	if c.timeout <= 0 {
 		c.timeout = DefaultTimeout
 	}
@@ -161,22 +163,16 @@ func (c *Client) call(ctx context.Context, r *request, in, out any) error {
 			r.header.Set("Content-Type", "application/json")
 		}
 	}
-	ctx, cancel := c.bound(ctx, r)
-	defer cancel()
-	resp, err := c.send(ctx, r)
-	if err != nil {
+	resp, body, err := c.fetch(ctx, r)
+	switch {
+	case resp == nil:
 		return err
-	}
-	defer drain(resp.Body)
-	if resp.StatusCode == http.StatusNotModified {
+	case resp.StatusCode == http.StatusNotModified:
 		return ErrNotModified
-	}
-	if out == nil || resp.StatusCode == http.StatusNoContent {
-		return nil
-	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
-	if err != nil {
-		return unreachable(ctx, resp.Request.URL.Host, err)
+	case out == nil || resp.StatusCode == http.StatusNoContent:
+		return nil // even if the body broke off
+	case err != nil:
+		return err
 	}
 	if err := json.Unmarshal(body, out); err != nil {
 		return &Problem{
@@ -226,12 +222,12 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 			}
 		}
 		n := at % uint32(len(c.endpoints))
-		if leaderless && !c.ready(ctx, c.endpoints[n]) {
+		if leaderless && !c.ready(ctx, n) {
 			at = n + 1 // it would only wait for a leader once more
 			continue
 		}
 		r.shortenWait(time.Since(begun) - c.timeout/2)
-		resp, problem := c.once(ctx, c.endpoints[n], r)
+		resp, problem := c.once(ctx, n, r)
 		if problem == nil {
 			c.current.Store(n)
 			c.isStale.Store(metaOf(resp).Stale > staleAge)
@@ -242,6 +238,7 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 			return resp, nil
 		}
 		failed.add(problem)
+		c.leaveUnresponsive(n, r, problem)
 		isGatewayError := problem.RequestID == "" && problem.Status >= 500
 		mayApplyTwice := failed.write && r.unkeyed && (problem.mayApply() || isGatewayError)
 		if r.once || !problem.retryable() || ctx.Err() != nil || mayApplyTwice {
@@ -253,22 +250,23 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 }
 
 // once sends the request to one endpoint. A node of this machine may have a new token.
-func (c *Client) once(ctx context.Context, base string, r *request) (*http.Response, *Problem) {
+func (c *Client) once(ctx context.Context, n uint32, r *request) (*http.Response, *Problem) {
+	base := c.endpoints[n]
 	if c.token != "" {
-		return c.onceWith(ctx, c.token, base, r)
+		return c.onceWith(ctx, c.token, n, r)
 	}
 	token := c.local.of(base, false)
-	resp, problem := c.onceWith(ctx, token, base, r)
+	resp, problem := c.onceWith(ctx, token, n, r)
 	if problem != nil && problem.Status == http.StatusUnauthorized {
 		if next := c.local.of(base, true); next != token {
-			return c.onceWith(ctx, next, base, r)
+			return c.onceWith(ctx, next, n, r)
 		}
 	}
 	return resp, problem
 }
 
-func (c *Client) onceWith(ctx context.Context, token, base string, r *request) (*http.Response, *Problem) {
-	target := base + r.path
+func (c *Client) onceWith(ctx context.Context, token string, n uint32, r *request) (*http.Response, *Problem) {
+	target := c.endpoints[n] + r.path
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
 	}
@@ -288,7 +286,13 @@ func (c *Client) onceWith(ctx context.Context, token, base string, r *request) (
 	if c.agent != "" {
 		req.Header.Set("User-Agent", c.agent)
 	}
-	resp, err := c.http.Do(req)
+
+	var resp *http.Response
+	if isRepeatable := !r.unkeyed || !r.isWrite(); isRepeatable && r.file == nil { // an upload can starve the guard's probe
+		resp, err = c.guard(req, n, c.http.Do)
+	} else {
+		resp, err = c.http.Do(req)
+	}
 	if err != nil {
 		return nil, unreachable(ctx, req.URL.Host, err)
 	}

@@ -177,8 +177,6 @@ func (c *Client) postDurableChanges(ctx context.Context, group string, batch Dur
 		return nil, invalid("%v", err)
 	case !problem.mayApply():
 		return nil, problem
-	case problem.Code == CodeTimeout: // the node may be frozen
-		c.current.Store((c.current.Load() + 1) % uint32(len(c.endpoints)))
 	}
 	return nil, &Problem{
 		Title: "Unknown outcome", Code: fsm.UnknownOutcome, cause: problem, Detail: problem.Error(),

@@ -63,6 +63,10 @@ func TestRepeatsOfDurableChanges(t *testing.T) {
 				conditions, frozen, ids := strings.Fields(c.conditions), "", map[string]string{}
 				isADone := false
 				node := func(r *http.Request) (*http.Response, error) {
+					if r.URL.Path == "/livez" { // so only the time limit leads away from a frozen node
+						return waitInVain(r, time.Hour)
+					}
+
 					var batch client.DurableChanges
 					must(t, json.NewDecoder(r.Body).Decode(&batch))
 					for _, change := range batch.Items {

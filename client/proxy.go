@@ -11,7 +11,8 @@ import (
 
 // RoundTrip implements [http.RoundTripper] for requests that others have made, such as a
 // browser's: it sends them to a node with the client's token. The next node is tried if one
-// cannot be reached. A request that got no answer is not repeated, but the next one goes to the next node.
+// cannot be reached, or stops responding to a GET. Another request that got no response is not repeated,
+// but the next one goes to the next node.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body []byte
 	if r.Body != nil { // the next node needs it again
@@ -38,7 +39,13 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 		if token != "" {
 			to.Header.Set("Authorization", "Bearer "+token)
 		}
-		resp, err := c.http.Transport.RoundTrip(to)
+
+		var resp *http.Response
+		if r.Method == http.MethodGet {
+			resp, err = c.guard(to, i, c.http.Transport.RoundTrip)
+		} else {
+			resp, err = c.http.Transport.RoundTrip(to)
+		}
 		if err == nil && resp.StatusCode == http.StatusUnauthorized && c.token == "" {
 			c.local.of(c.endpoints[i], true) // for the next request
 		}
@@ -47,7 +54,8 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 			return resp, nil
 		}
 		var dial *net.OpError // anything else may have reached the node
-		if !errors.As(err, &dial) || dial.Op != "dial" || n+1 == uint32(len(c.endpoints)) || r.Context().Err() != nil {
+		mayRepeat := errors.Is(err, errSilent) || (errors.As(err, &dial) && dial.Op == "dial")
+		if !mayRepeat || n+1 == uint32(len(c.endpoints)) || r.Context().Err() != nil {
 			c.current.CompareAndSwap(at, (i+1)%uint32(len(c.endpoints))) // a frozen node takes connections, so only this leads away from it
 			return nil, err
 		}

@@ -122,7 +122,7 @@ func (c *Client) leaveStaleNode(ctx context.Context) {
 	first := int(c.current.Load())
 	for i := range c.endpoints {
 		n := (first + i) % len(c.endpoints)
-		if c.ready(ctx, c.endpoints[n]) {
+		if c.ready(ctx, uint32(n)) {
 			c.current.Store(uint32(n))
 			return
 		}
@@ -130,17 +130,36 @@ func (c *Client) leaveStaleNode(ctx context.Context) {
 }
 
 // ready asks a node whether it has a leader and can serve.
-func (c *Client) ready(ctx context.Context, base string) bool {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+func (c *Client) ready(ctx context.Context, n uint32) bool {
+	return c.probe(ctx, n, "/readyz", readyTime) == http.StatusOK
+}
+
+// probe returns the status with which endpoint n responds to a health check within a time; 0 if it does not respond.
+func (c *Client) probe(ctx context.Context, n uint32, path string, limit time.Duration) int {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/readyz", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.endpoints[n]+path, nil)
 	if err != nil {
-		return false
+		return 0
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return false
+		return 0
 	}
+
+	c.heard[n].Add(1)
 	drain(resp.Body)
-	return resp.StatusCode == http.StatusOK
+	return resp.StatusCode
+}
+
+// leave moves the client on from endpoint n, unless it has moved already.
+func (c *Client) leave(n uint32) { c.current.CompareAndSwap(n, (n+1)%uint32(len(c.endpoints))) }
+
+// leaveUnresponsive makes the next call avoid endpoint n if an attempt there has failed for lack of a response.
+func (c *Client) leaveUnresponsive(n uint32, r *request, p *Problem) {
+	isInterrupted := errors.Is(p.cause, context.Canceled)
+	isOverdue := p.Code == CodeTimeout && !isInterrupted && r.blocking == 0 // a blocking read may just have seen no change
+	if isOverdue || p.Code == CodeUnreachable {
+		c.leave(n)
+	}
 }

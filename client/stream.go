@@ -248,20 +248,31 @@ func (c *Client) Raw(ctx context.Context, method, path string, body []byte, opts
 	return &Answer{Meta: metaOf(resp), ContentType: resp.Header.Get("Content-Type"), Body: data}, nil
 }
 
-// fetch sends a request and reads the whole body of its answer.
+// fetch sends a request and reads the whole body of its response. It repeats a GET whose body breaks off, once for each
+// other endpoint. If only the body is missing, it returns the response with the error.
 func (c *Client) fetch(ctx context.Context, r *request) (*http.Response, []byte, error) {
 	ctx, cancel := c.bound(ctx, r)
 	defer cancel()
-	resp, err := c.send(ctx, r)
-	if err != nil {
-		return nil, nil, err
+
+	for attempt := 1; ; attempt++ {
+		resp, err := c.send(ctx, r)
+		if err != nil {
+			return nil, nil, err
+		}
+
+		n := c.current.Load()
+		data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+		drain(resp.Body)
+		if err == nil {
+			return resp, data, nil
+		}
+
+		problem := unreachable(ctx, resp.Request.URL.Host, err)
+		c.leaveUnresponsive(n, r, problem)
+		if r.method != http.MethodGet || r.once || ctx.Err() != nil || attempt == len(c.endpoints) {
+			return resp, nil, problem
+		}
 	}
-	defer drain(resp.Body)
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
-	if err != nil {
-		return nil, nil, unreachable(ctx, resp.Request.URL.Host, err)
-	}
-	return resp, data, nil
 }
 
 // WaitFor reads again and again, blocking on the server between the reads,

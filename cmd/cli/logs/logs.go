@@ -54,7 +54,6 @@ func PrintInstance(ctx context.Context, out *output.Printer, c *client.Client, i
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.Close() }()
 
 	if meta.Warning != "" {
 		out.Notef("-- %s", meta.Warning)
@@ -67,11 +66,43 @@ func PrintInstance(ctx context.Context, out *output.Printer, c *client.Client, i
 		w = records
 	}
 
-	_, err = io.Copy(w, r)
+	err = copyLog(ctx, w, r, c, id, o)
 	if ctx.Err() != nil {
 		return nil
 	}
 	return err
+}
+
+// copyLog copies an instance's open log to w, and closes it. If a followed log breaks off, it continues at the same
+// location, through any node.
+func copyLog(ctx context.Context, w io.Writer, log *client.Log, c *client.Client, id string, o client.LogOptions) error {
+	for {
+		source := &failureReader{Reader: log}
+		_, err := io.Copy(w, source)
+		_ = log.Close()
+		if err == nil || !source.hasFailed || !o.Follow || !async.Sleep(ctx, Poll) {
+			return err
+		}
+
+		o.Offset = log.Offset
+		log, err = c.InstanceLogs(ctx, id, o)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// failureReader tells a failed read from a failed write in [io.Copy].
+type failureReader struct {
+	io.Reader
+	hasFailed bool
+}
+
+// Read implements [io.Reader].
+func (r *failureReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.hasFailed = err != nil
+	return n, err
 }
 
 // logOutput returns the writer for the output of instances. On a terminal, it escapes sequences that would control the terminal.
