@@ -97,6 +97,16 @@ func WithLabel(label string) Option {
 	return func(r *request) { r.query.Add("label", label) }
 }
 
+// WithConfirm confirms dangerous changes of the named fields, such as "service.hosts". Without it, a replacement that
+// removes a protection or a route is refused, and so is a new shard key over durable keys.
+func WithConfirm(fields ...string) Option {
+	return func(r *request) {
+		for _, field := range fields {
+			r.query.Add("confirm", field)
+		}
+	}
+}
+
 // WithForce removes a node that is alive.
 func WithForce() Option { return query("force", "true") }
 

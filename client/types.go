@@ -18,8 +18,7 @@ const (
 	HeaderRequestID = "X-Request-Id"
 	// HeaderIdempotencyKey makes a retried write apply once.
 	HeaderIdempotencyKey = "Idempotency-Key"
-	// HeaderFeatureLevel is the newest feature level that a client knows. Its writes keep the
-	// fields above that level which they omit.
+	// HeaderFeatureLevel is the newest feature level that a client knows.
 	HeaderFeatureLevel = "Paceline-Feature-Level"
 	// HeaderSuperseded is "true" in the answer to a write that was applied before,
 	// when what it wrote was changed or removed since. The answer's ETag and

@@ -40,6 +40,25 @@ func (c Deploy) Preview(s *State, actor string) (*Plan, error) {
 	return plan, nil
 }
 
+// PreviewWrite returns what a command would do to one existing resource if an actor proposed it. For a group, the item has
+// the planned group and its template even if nothing changes.
+func (s *State) PreviewWrite(c Command, r Ref, actor string) (PlanItem, error) {
+	after, _, err := s.rehearse(c, actor)
+	if err != nil {
+		return PlanItem{}, err
+	}
+
+	item := compareRows(s, after, r)
+	if r.Kind == KindGroup {
+		old, _ := s.Groups.Get(r.Name)
+		item.group, _ = after.Groups.Get(r.Name)
+		item.template, _ = after.TemplateAt(item.group.Template, item.group.Version) // the write has checked it
+		item.explainInternal(old, item.group, item.group.Service)
+		item.explainProject(old, item.group)
+	}
+	return item, nil
+}
+
 // compareRows returns the plan's item for a resource that exists in the later of two states.
 func compareRows(before, after *State, r Ref) PlanItem {
 	k := describedKind(r.Kind)

@@ -46,6 +46,11 @@ type PlanItem struct {
 	// Unlaunchable is set in the response to a plan, for a group that no node may launch, and says why. It is not part
 	// of the hash.
 	Unlaunchable string `json:"unlaunchable,omitempty"`
+	// Drops is set in the response to a plan. It names the fields that a group loses although Changes cannot show it, such as
+	// template.turns. It is not part of the hash.
+	Drops []string `json:"drops,omitempty"`
+	// Review is set in the response to a plan, and says why the change needs confirmation. It is not part of the hash.
+	Review string `json:"review,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.
 	facts []any

@@ -37,10 +37,8 @@ func TestAccessRulesAreNotLostByAccident(t *testing.T) {
 		refused(problem(t, a.do("POST", "/v1/plan", files(groupLine("web", "web", 5, `,"service":`+empty)), asAdmin), 422, fsm.Invalid), "is empty")
 	}
 	refused(problem(t, a.do("PATCH", web, `{"service":{"allowFrom":[]}}`, asAdmin), 422, fsm.Invalid), "is empty")
-	refused(problem(t, a.do("PUT", web, group(`{"allowFrom":["192.0.2.1"]}`), asAdmin, "Paceline-Feature-Level: 12"), 409, fsm.Conflict), "omits")
 
-	// A client that does not know the fields keeps them, and only a patch that names one removes it.
-	want[any](t, a.do("PUT", web, group(`{}`), asAdmin, "Paceline-Feature-Level: 11"), 200)
+	// A patch removes only the rule that it names.
 	got := want[fsm.Group](t, a.do("PATCH", web, `{"service":{"allowFrom":null}}`, asAdmin), 200)
 	if got.Service.AllowFrom != nil || got.Service.BasicAuthSecret != "users" {
 		t.Errorf("%+v", got.Service)

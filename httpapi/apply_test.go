@@ -121,9 +121,9 @@ func TestApplyJudgesTheResult(t *testing.T) {
 	a := withKey(newAPI(t))
 	routed := func(name, host string) string { return groupLine(name, "web", 1, `,"service":{"hosts":["`+host+`"]}`) }
 	a.apply(200, routed("a", "x"), routed("b", "y"))
-	a.apply(200, routed("a", "y"), routed("b", "x"))
-	a.apply(409, routed("a", "x"), routed("b", "x"))
-	a.apply(409, routed("a", "x"))
+	want[any](t, a.do("POST", "/v1/apply", a.reviewed(files(routed("a", "y"), routed("b", "x")))), 200)
+	problem(t, a.do("POST", "/v1/plan", files(routed("a", "x"), routed("b", "x"))), 409, fsm.Conflict)
+	problem(t, a.do("POST", "/v1/plan", files(routed("a", "x"))), 409, fsm.Conflict)
 	a.apply(200, stepLine("web/busy", "greater", "up", 10), stepLine("web/idle", "less", "down", 5))
 	a.apply(422, stepLine("web/busy", "greater", "up", 1), stepLine("web/idle", "less", "down", 5))
 	const day = `policy web/day {"type":"schedule","schedule":{"cron":"0 8 * * *","duration":"1h","floor":5}}`

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
@@ -26,21 +25,20 @@ func TestAllocationsOfAPut(t *testing.T) {
 
 	body := `{"driver":"process","command":"@sample","labels":{"note":"` + strings.Repeat("x", 100) + `"}}`
 	for _, c := range []struct {
-		who, template string
-		limit         float64
+		template string
+		limit    float64
 	}{
-		{atLevel(fsm.NewestLevel), "web", 64},
-		{asCurl, "new", 65},
-		{asCurl, "web", 74},
+		{"new", 64},
+		{"web", 64},
 	} {
-		req, w := newRequest("PUT", "/v1/templates/"+c.template, body, c.who), &blank{h: http.Header{}}
+		req, w := newRequest("PUT", "/v1/templates/"+c.template, body), &blank{h: http.Header{}}
 		got := testing.AllocsPerRun(1000, func() {
 			clear(w.h)
 			req.Body = io.NopCloser(strings.NewReader(body))
 			server.ServeHTTP(w, req)
 		})
 
-		t.Logf("%s, template %s: %.0f allocations", c.who, c.template, got)
+		t.Logf("template %s: %.0f allocations", c.template, got)
 		if w.code != http.StatusOK || got > c.limit {
 			t.Errorf("status %d; at most %.0f allocations are allowed", w.code, c.limit)
 		}

@@ -2,8 +2,6 @@ package httpapi
 
 import (
 	"maps"
-	"net/http"
-	"reflect"
 	"slices"
 	"sync"
 
@@ -40,22 +38,9 @@ func (s *Server) Feeds() int { return s.topics.services.Feeds() }
 // WithoutOutput cuts the output of instances from a JSON document.
 func WithoutOutput(document []byte) []byte { return api.WithoutOutput(document) }
 
-// ElementKeys names the field by which the elements of a list are paired.
-var ElementKeys = jsonbody.ElementKeys
-
 // IsReadOnly reports whether only the cluster sets a field.
 func IsReadOnly(typeName, field string) bool {
 	return slices.Contains(jsonbody.Notes[typeName].ReadOnly, field)
-}
-
-// PutBodies returns the type of every JSON body of a PUT.
-func PutBodies() (types []reflect.Type) {
-	for _, r := range table() {
-		if r.Method == http.MethodPut && r.Body != nil {
-			types = append(types, reflect.TypeOf(r.Body))
-		}
-	}
-	return types
 }
 
 // Routes returns the table of routes.

@@ -55,8 +55,7 @@ func TestRebuiltClusterPlansNoChange(t *testing.T) {
 	})
 }
 
-// A client of level 11 can still plan what it exports.
-func TestExportOmitsNewerKinds(t *testing.T) {
+func TestExportHasEveryKindForAnyClient(t *testing.T) {
 	withSamples(t, func(w *kindWorld) {
 		var export client.ApplyRequest
 		res := w.want(http.StatusOK, fsm.RoleAdmin, request(http.MethodGet, "/v1/export"))
@@ -65,7 +64,7 @@ func TestExportOmitsNewerKinds(t *testing.T) {
 		has := func(kind string) bool {
 			return slices.ContainsFunc(export.Items, func(d client.Description) bool { return d.Kind == kind })
 		}
-		expect(has(fsm.KindPool) && !has(fsm.KindACME) && !has(fsm.KindBackupSchedule), "a client of level 11 gets %s", res.Body)
+		expect(has(fsm.KindPool) && has(fsm.KindACME) && has(fsm.KindBackupSchedule), "a client that names no level gets %s", res.Body)
 	})
 }
 
@@ -80,8 +79,8 @@ func TestFilesLoseNothingUnreviewed(t *testing.T) {
 			code       int
 			want       string
 		}{
-			{schedule + "keep: 2", "", 2, "would keep fewer backups"},
-			{acme, "", 2, "the key of the ACME external account would be deleted"},
+			{schedule + "keep: 2", "", 2, "would lose backups"},
+			{acme, "", 2, "the ACME configuration would lose the key of its external account"},
 			{acme + "eabKeyId: another", "", 5, "whose key this cluster does not have"},
 			{acme + "eabKeyId: account-1\neabKey: never-exported", "", 2, "eabKey"},
 			{acme + "---\n" + acme, "", 2, "is already defined"},

@@ -222,7 +222,7 @@ func TestEditorOfAdmin(t *testing.T) {
 	k.press("Cancel")
 	k.fill("text", strings.Replace(k.value("text"), "keep: 14", "keep: 2", 1))
 	k.press("Review the plan")
-	k.see("#sheet", "Backups will be deleted.*Type a to confirm")
+	k.see("#sheet", "would lose backups.*Type a to confirm")
 }
 
 func TestSecretsTokensNotifiers(t *testing.T) {

@@ -15,7 +15,7 @@ func (d *diagnosis) failureHint(g *group, usual string) string {
 	}
 
 	for _, other := range d.groups {
-		if other.Version != newest.Version && WasRolledOut(d.State, other.Group, newest) {
+		if other.Version != newest.Version && wasRolledOut(d.State, other.Group, newest) {
 			return usual
 		}
 	}
@@ -23,8 +23,8 @@ func (d *diagnosis) failureHint(g *group, usual string) string {
 		g.Version, g.Template, newest.Version, g.Name, usual)
 }
 
-// WasRolledOut reports whether one of a group's recorded rollouts was to a version, whatever its outcome.
-func WasRolledOut(s *fsm.State, g *fsm.Group, t *fsm.Template) bool {
+// wasRolledOut reports whether one of a group's recorded rollouts was to a version, whatever its outcome.
+func wasRolledOut(s *fsm.State, g *fsm.Group, t *fsm.Template) bool {
 	for _, r := range s.Rollouts.Backward(g.Name + "/") {
 		if r.To.Template == t.Name && r.To.Version == t.Version {
 			return true

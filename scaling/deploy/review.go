@@ -1,71 +1,127 @@
 package deploy
 
 import (
-	"fmt"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// The fields of [fsm.PlanItem.Drops] that only a folder's deploy asks about. A name follows the first two.
+const (
+	prefixVariable      = "template.environment."
+	prefixSecret        = "template.secrets."
+	fieldRegistrySecret = "template.registrySecret"
+)
+
 // ReasonToReview says why a change may only be applied with the hash of its plan, or "". An old file can ask
 // for each of these changes without anybody meaning it.
 func ReasonToReview(i fsm.PlanItem) string {
-	switch {
-	case i.Retries:
-		return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
-	case i.Publishes && slices.ContainsFunc(i.Changes, dropsAccessRule):
-		return "the service of group " + i.Name + " would lose an access rule; to keep it, add its allowFrom or basicAuthSecret"
-	case i.Publishes && !slices.ContainsFunc(i.Changes, dropsInternal):
-		return "a port of group " + i.Name + " that is private now would become public"
-	case i.Publishes:
-		return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
-	case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
-		return "backup schedule " + i.Name + " would keep fewer backups, and delete the others"
-	case i.Kind == fsm.KindACME && slices.ContainsFunc(i.Changes, dropsExternalAccount):
-		return "the key of the ACME external account would be deleted; to keep it, add its eabKeyId"
-	}
-	return ""
+	return reasonToReview(i, Dangers(i))
 }
 
-// DroppedRoutes names the hosts, the HTTPS and the shard key that the changes of a group remove. They are those of a plan from the API.
-func DroppedRoutes(changes []fsm.Difference) (lost []string) {
-	for _, c := range changes {
-		switch {
-		case c.Field == "service.https" && c.To == nil:
-			lost = append(lost, "HTTPS")
-		case c.Field == "service.https.secret" && c.From != nil:
-			lost = append(lost, fmt.Sprint("the certificate in secret ", c.From))
-		case c.Field == "service.routeByShard.key" && c.From != nil:
-			lost = append(lost, fmt.Sprint("the shard key ", c.From))
-		case c.Field == "service.routeByShard.durable" && c.From == true:
-			lost = append(lost, "its durable keys")
-		case c.Field == "service.hosts":
-			before, _ := c.From.([]any)
-			after, _ := c.To.([]any)
-			for _, host := range before {
-				if !slices.Contains(after, host) {
-					lost = append(lost, fmt.Sprint("the host ", host))
-				}
-			}
+// ReasonToReviewFolder is [ReasonToReview] for a folder's deploy. It adds the variables and secrets that a group loses,
+// because flags have often set them, and the folder's file then lacks them.
+func ReasonToReviewFolder(i fsm.PlanItem) string {
+	dangers := Dangers(i)
+	for _, field := range i.Drops {
+		if name, isVariable := strings.CutPrefix(field, prefixVariable); isVariable {
+			dangers = append(dangers, Danger{field, "lose", "the variable " + name})
+		}
+		if name, isSecret := strings.CutPrefix(field, prefixSecret); isSecret {
+			dangers = append(dangers, Danger{field, "lose", "the secret " + name})
+		}
+		if field == fieldRegistrySecret {
+			dangers = append(dangers, Danger{field, "lose", "its registrySecret"})
 		}
 	}
-	return lost
+	return reasonToReview(i, dangers)
 }
 
-func dropsAccessRule(c fsm.Difference) bool {
-	return c.To == nil && (c.Field == "service.allowFrom" || c.Field == "service.basicAuthSecret")
+func reasonToReview(i fsm.PlanItem, dangers []Danger) string {
+	var reasons []string
+	if len(dangers) > 0 {
+		reasons = append(reasons, Describe(i.Ref, dangers))
+	}
+	if i.Retries {
+		reasons = append(reasons, "group "+i.Name+" would get a version that was rolled back; fix its template, or pin the group with the version field")
+	}
+	return strings.Join(reasons, "; ")
 }
 
-func dropsInternal(c fsm.Difference) bool { return strings.HasPrefix(c.Field, "service.internal") }
+// Describe returns one clause about the dangers of a resource, such as "group web would lose HTTPS, its turns".
+func Describe(r fsm.Ref, dangers []Danger) string {
+	objects := map[string][]string{}
+	for _, d := range dangers {
+		objects[d.Verb] = append(objects[d.Verb], d.Object)
+	}
 
-func keepsFewer(c fsm.Difference) bool { return c.Field == "keep" && number(c.To) < number(c.From) }
+	var effects []string
+	for _, verb := range slices.Sorted(maps.Keys(objects)) {
+		effects = append(effects, verb+" "+strings.Join(objects[verb], ", "))
+	}
 
-// number returns a value of a difference, which is a float64 only once it has been through the API.
-func number(v any) float64 {
-	n, _ := strconv.ParseFloat(fmt.Sprint(v), 64) // an absent value is 0
-	return n
+	subject := r.Kind + " " + r.Name
+	if r.Kind == fsm.KindACME { // there is only one
+		subject = "the ACME configuration"
+	}
+	return subject + " would " + strings.Join(effects, ", and ")
 }
 
-func dropsExternalAccount(c fsm.Difference) bool { return c.Field == "eabKeyId" && c.To == nil }
+// Drops returns the fields that a previewed group loses although its item's changes cannot show it. It compares the next
+// version with the one that the group runs, which need not be its template's newest.
+func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
+	old, exists := before.Groups.Get(i.Name)
+	next := i.PlannedGroup()
+	if !exists || next == nil {
+		return nil
+	}
+
+	if old.Service != nil && next.Service == nil {
+		fields = append(fields, fieldService)
+	}
+
+	// The data outlives its route and does not record its key, so a route that returns counts as a new key.
+	_, hasData := before.DurableData(i.Name)
+	was, is := shardRoute(old), shardRoute(next)
+	hasNewKey := is != nil && (was == nil || was.Key != is.Key)
+	if hasData && hasNewKey {
+		fields = append(fields, fieldShardKey)
+	}
+
+	if running, err := before.TemplateAt(old.Template, old.Version); err == nil {
+		fields = append(fields, droppedFromTemplate(running, i.GroupTemplate())...)
+	}
+	return fields
+}
+
+func shardRoute(g *fsm.Group) *fsm.ShardRoute {
+	if g.Service == nil {
+		return nil
+	}
+	return g.Service.RouteByShard
+}
+
+func droppedFromTemplate(running, next *fsm.Template) (fields []string) {
+	for _, name := range slices.Sorted(maps.Keys(running.Environment)) {
+		_, isVariable := next.Environment[name]
+		_, isSecret := next.Secrets[name]
+		if !isVariable && !isSecret {
+			fields = append(fields, prefixVariable+name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(running.Secrets)) {
+		if _, isSecret := next.Secrets[name]; !isSecret {
+			fields = append(fields, prefixSecret+name)
+		}
+	}
+
+	if running.RegistrySecret != "" && next.RegistrySecret == "" {
+		fields = append(fields, fieldRegistrySecret)
+	}
+	if running.Turns && !next.Turns { // clients could then forge them
+		fields = append(fields, FieldTurns)
+	}
+	return fields
+}

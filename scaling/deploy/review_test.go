@@ -1,22 +1,25 @@
 package deploy_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
-func TestAReplacedCertificateIsDropped(t *testing.T) {
-	got := deploy.DroppedRoutes([]fsm.Difference{
+func TestAChangeThatAddsOrTightensNeedsNoReview(t *testing.T) {
+	for _, c := range []fsm.Difference{
+		{Field: "service.https", To: map[string]any{}},
 		{Field: "service.https.secret", To: "added"},
-		{Field: "service.https.secret", From: "removed"},
-		{Field: "service.https.secret", From: "replaced", To: "other"},
-	})
-
-	const want = "the certificate in secret removed, the certificate in secret replaced"
-	if strings.Join(got, ", ") != want {
-		t.Errorf("got %q, want %q", got, want)
+		{Field: "service.hosts", From: []any{"a", "b"}, To: []any{"c", "b", "a"}},
+		{Field: "service.pathPrefix", To: "/shop"},
+		{Field: "service.routeByShard.idempotencyTTL", From: "90m", To: "2h"},
+		{Field: "service.basicAuthSecret", From: "users"}, // the service becomes internal, so the item does not publish
+		{Field: "keep", From: 9, To: 2},                   // a field of another kind
+	} {
+		item := fsm.PlanItem{Ref: fsm.Ref{Kind: fsm.KindGroup, Name: "web"}, Result: fsm.PlanChanged, Changes: []fsm.Difference{c}}
+		if why := deploy.ReasonToReview(item); why != "" {
+			t.Errorf("%v: %s", c, why)
+		}
 	}
 }

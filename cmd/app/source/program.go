@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -307,7 +308,7 @@ func (p *Program) load(ctx context.Context, isSaved bool) error {
 
 	// A save also brings back a group that was deleted or changed through the API. A program keeps its data.
 	if isSaved || !reflect.DeepEqual(resources, p.applied) {
-		if _, err := p.cluster.Client.Apply(ctx, client.ApplyRequest{Items: resources, AdoptData: true}); err != nil {
+		if err := p.apply(ctx, client.ApplyRequest{Items: resources, AdoptData: true}); err != nil {
 			return err
 		}
 		p.applied = resources
@@ -324,6 +325,23 @@ func (p *Program) load(ctx context.Context, isSaved bool) error {
 	p.loaded.Store(project)
 	p.watcher.follow(project)
 	return nil
+}
+
+// apply applies a request. Saving the settings confirms their dangerous changes, so it sends the hash of a plan that has some.
+func (p *Program) apply(ctx context.Context, req client.ApplyRequest) error {
+	plan, err := p.cluster.Client.Plan(ctx, req)
+	if err != nil {
+		return err
+	}
+
+	for _, item := range plan.Items {
+		if dangers := deploy.Dangers(item); len(dangers) > 0 {
+			p.terminal.say("note: a deploy of this change asks for confirmation: %s", deploy.Describe(item.Ref, dangers))
+			req.Plan = plan.Hash
+		}
+	}
+	_, err = p.cluster.Client.Apply(ctx, req)
+	return err
 }
 
 // notesOn returns how a project runs differently from what its settings say.

@@ -93,6 +93,7 @@ func Command(env *command.Env) *cobra.Command {
 			groupflags.NotePushedMetric(env.Out, cmd, d.name)
 			spec.WarnOfCommands(env.Out, fsm.KindTemplate, d.name, d.template)
 			opts := slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd), groupflags.AdoptData(cmd))
+			opts = append(opts, spec.Confirmed(cmd))
 			if d.isDryRun {
 				return d.plan(ctx, opts)
 			}
@@ -118,7 +119,7 @@ func Command(env *command.Env) *cobra.Command {
 
 Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
 in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
-asks before it removes a host, HTTPS, a variable or a secret. It never uploads .env. Of the flags below, it accepts
+asks before it removes a route, a protection, a variable or a secret. It never uploads .env. Of the flags below, it accepts
 only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
 
 With GROUP, the settings come from the flags, and paceline.yaml is ignored.

@@ -80,6 +80,8 @@ have no name. The kinds are:
 
   ` + strings.Join(fleetfile.KindNames(), ", ") + `
 
+A change that removes a protection or a route, such as a password, HTTPS or a host, requires --plan.
+
 Omitted fields are reset to their defaults. These keep their current values instead: a group's
 desired size and internal port, a policy's evaluationPeriods, a backup schedule's keep, and a
 keyspace's replicas, replication, inMemory, owners and shard layout. Nothing is deleted
@@ -187,10 +189,10 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 // review shows a plan if it needs a review or is that of a folder. Unless the user has named its hash, it fails for a plan that needs
 // a review and is not confirmed.
 func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.Plan, hasHash bool) error {
-	why, err := f.allReasonsToReview(ctx, plan)
-	if err != nil {
+	if err := f.checkKeepsLayouts(plan); err != nil {
 		return err
 	}
+	why := f.reasonToReview(plan)
 	needsReview := why != "" && !hasHash
 
 	if f.isFolder && !out.ForPeople() { // standard output gets the results
@@ -214,17 +216,6 @@ func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.P
 
 	out.Notef("this plan needs your review: %s", why)
 	return f.confirm(ctx)
-}
-
-// allReasonsToReview says why a plan needs a review, including f.furtherReview; "" if it needs none.
-func (f *fileFlags) allReasonsToReview(ctx context.Context, plan *fsm.Plan) (string, error) {
-	why := f.reasonToReview(plan)
-	if f.furtherReview == nil {
-		return why, nil
-	}
-
-	further, err := f.furtherReview(ctx, plan)
-	return strings.Trim(why+"; "+further, "; "), err
 }
 
 // showApplied prints the results of an apply and their consequences, unless the user has just read them as a folder's plan.
@@ -275,17 +266,23 @@ func inOrderOf(req client.ApplyRequest, items []fsm.PlanItem) []fsm.PlanItem {
 	return slices.SortedStableFunc(slices.Values(items), func(x, y fsm.PlanItem) int { return position(x) - position(y) })
 }
 
-// reasonToReview says why a plan may only be applied with its hash; "" if it needs none.
-func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
-	for _, i := range plan.Items {
-		if prunesAll && i.Result == fsm.PlanDeleted {
-			return "--prune requires a reviewed plan or a list of names"
-		}
-		if why := deploy.ReasonToReview(i); why != "" {
-			return why
-		}
+// reasonToReview returns why a plan may only be applied with its hash, or "". It names every reason, because one hash
+// confirms them all.
+func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
+	reasonOf := deploy.ReasonToReview
+	if f.isFolder {
+		reasonOf = deploy.ReasonToReviewFolder
 	}
-	return ""
+
+	var reasons []string
+	if f.prunesAll() && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Result == fsm.PlanDeleted }) {
+		reasons = append(reasons, "--prune requires a reviewed plan or a list of names")
+	}
+	for _, i := range plan.Items {
+		reasons = append(reasons, reasonOf(i))
+	}
+	reasons = append(reasons, f.reasonToReviewProject(plan))
+	return strings.Join(slices.DeleteFunc(reasons, func(why string) bool { return why == "" }), "; ")
 }
 
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.

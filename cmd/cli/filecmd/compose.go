@@ -248,12 +248,10 @@ func ErrUpload(u compose.Upload, err error) error {
 	return located
 }
 
-// reasonToReview returns why a plan may only be applied with its hash, or "". It adds the rules for Compose projects to
-// [reasonToReview].
-func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
-	why := reasonToReview(plan, f.prunesAll())
-	if why != "" || !f.isCompose() || plan.Hash == "" {
-		return why
+// reasonToReviewProject returns why the rules for Compose projects ask for a review of a plan, or "".
+func (f *fileFlags) reasonToReviewProject(plan *fsm.Plan) string {
+	if !f.isCompose() || plan.Hash == "" {
+		return ""
 	}
 
 	for _, i := range plan.Items {

@@ -3,7 +3,6 @@ package filecmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -22,7 +21,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/spec"
 	"github.com/pacelinehq/paceline/cmd/cli/upload"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // SettingsFile is the name of the file with a folder's settings.
@@ -72,7 +70,6 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 
 	f := &fileFlags{isFolder: true, files: []string{d.Settings}, mayBuild: true, waitsForWatch: o.WaitsForWatch, beforeWait: o.BeforeWait, fleet: d.fleet}
 	defer f.stage.close()
-	f.furtherReview = func(ctx context.Context, plan *fsm.Plan) (string, error) { return d.reasonToConfirm(ctx, c, plan) }
 	if env.In.CanPrompt() {
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, d.name()) }
 	}
@@ -120,8 +117,7 @@ func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.
 		return err
 	}
 
-	why, err := f.allReasonsToReview(ctx, plan)
-	if err != nil {
+	if err := f.checkKeepsLayouts(plan); err != nil {
 		return err
 	}
 
@@ -132,76 +128,22 @@ func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.
 	if err := showPlan(out, plan); err != nil {
 		return err
 	}
-	if why != "" {
+	if why := f.reasonToReview(plan); why != "" {
 		out.Notef("this plan needs your review: %s", why)
 	}
 	out.Notef("dry run: nothing was uploaded or changed")
 	return nil
 }
 
-// reasonToConfirm names the routes, variables, secrets and turns that a plan takes from running groups; "" if there are none.
-// It refuses a plan that reshards a keyspace.
-func (d *Folder) reasonToConfirm(ctx context.Context, c *client.Client, plan *fsm.Plan) (string, error) {
-	var reasons []string
+// checkKeepsLayouts refuses the plan of a folder if it reshards a keyspace.
+func (f *fileFlags) checkKeepsLayouts(plan *fsm.Plan) error {
 	for _, i := range plan.Items {
-		if i.Reshards {
-			return "", exit.Usagef("nothing was changed: keyspace %s would get another layout, which moves its keys", i.Name).
+		if f.isFolder && i.Reshards {
+			return exit.Usagef("nothing was changed: keyspace %s would get another layout, which moves its keys", i.Name).
 				WithHint("change its layout first, with paceline keyspace reshard " + i.Name + ", and then deploy again")
 		}
-		if i.Kind != fsm.KindGroup || i.Result != fsm.PlanChanged {
-			continue
-		}
-
-		fromTemplate, err := d.droppedFromTemplate(ctx, c, i.Name)
-		if err != nil {
-			return "", err
-		}
-		if lost := append(deploy.DroppedRoutes(i.Changes), fromTemplate...); len(lost) > 0 {
-			reasons = append(reasons, fmt.Sprintf("group %s would lose %s, which %s lacks", i.Name, strings.Join(lost, ", "), d.Settings))
-		}
 	}
-	return strings.Join(reasons, "; "), nil
-}
-
-// droppedFromTemplate names the variables, secrets and turns that a group's instances have, and that its template in the folder lacks.
-// A plan cannot show them, because it compares a template with its newest version, which the group may not run.
-func (d *Folder) droppedFromTemplate(ctx context.Context, c *client.Client, group string) (lost []string, err error) {
-	templates := d.Items(fsm.KindTemplate)
-	at := slices.IndexFunc(templates, func(t Item) bool {
-		return slices.ContainsFunc(d.Items(fsm.KindGroup), func(g Item) bool { return g.Names[0] == group && g.Fields["template"] == t.Names[0] })
-	})
-	if at < 0 {
-		return nil, nil
-	}
-
-	g, err := c.GetGroup(ctx, group, command.Strong)
-	if err != nil {
-		return nil, err
-	}
-	running, err := c.GetTemplateVersion(ctx, g.Template, g.Version, command.Strong)
-	if err != nil {
-		return nil, err
-	}
-
-	next := templates[at].Fields
-	variables, secrets := spec.ObjectAt(next, "environment"), spec.ObjectAt(next, "secrets")
-	for _, name := range slices.Sorted(maps.Keys(running.Environment)) { // those of --env-file are often passwords
-		if variables[name] == nil && secrets[name] == nil {
-			lost = append(lost, "the variable "+name)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(running.Secrets)) {
-		if secrets[name] == nil {
-			lost = append(lost, "the secret "+name)
-		}
-	}
-	if running.RegistrySecret != "" && next["registrySecret"] == nil {
-		lost = append(lost, "its registrySecret")
-	}
-	if running.Turns && next["turns"] != true { // clients could then forge them
-		lost = append(lost, "its turns")
-	}
-	return lost, nil
+	return nil
 }
 
 // explainMissingSecrets gives the error about one missing secret the commands that set all of them. Other errors stay as they are.

@@ -41,8 +41,6 @@ type fileFlags struct {
 	isApply, isUp bool
 	// isFolder is true for [Folder.Deploy], which always shows its plan, and uploads no .env.
 	isFolder bool
-	// furtherReview, if set, returns another reason why a plan needs a review, or "".
-	furtherReview func(context.Context, *fsm.Plan) (string, error)
 	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
 	beforeWait func(context.Context, []fsm.PlanItem) error
 
@@ -195,6 +193,11 @@ func PlanCommand(env *command.Env) *cobra.Command {
 			warnOfPlannedImages(env.Out, plan)
 			if err := showPlan(env.Out, plan); err != nil || plan.Hash == "" {
 				return err
+			}
+			for _, i := range plan.Items {
+				if i.Review != "" {
+					env.Out.Notef("this plan needs your review: %s", i.Review)
+				}
 			}
 			return exit.Status(exit.Differs)
 		})

@@ -25,6 +25,7 @@ func Fields(cmd *cobra.Command, f *spec.Fields) {
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
 	ChangeVolumesFlag(cmd)
+	spec.ConfirmFlag(cmd)
 	groupBackupFields(cmd, f)
 }
 

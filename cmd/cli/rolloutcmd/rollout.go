@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/follow"
 	"github.com/pacelinehq/paceline/cmd/cli/groupflags"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/cmd/cli/spec"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
@@ -172,12 +173,13 @@ func groupRollback(env *command.Env) *cobra.Command {
 	cmd = rolloutVerb(env, "rollback", "Roll back to the last working version", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
 			opts = append(opts, groupflags.ChangeVolumes(cmd)...)
-			return c.RollBackGroup(ctx, group, version, append(opts, client.IfRollout(*rollout))...)
+			return c.RollBackGroup(ctx, group, version, append(opts, client.IfRollout(*rollout), spec.Confirmed(cmd))...)
 		})
 	cmd.Flags().IntVar(&version, "to", 0, "earlier `version` to roll back to; it must have run successfully in this group")
 	rollout = ifRolloutFlag(cmd)
 	follow.ReasonFlag(cmd)
 	groupflags.ChangeVolumesFlag(cmd)
+	spec.ConfirmFlag(cmd)
 	return cmd
 }
 

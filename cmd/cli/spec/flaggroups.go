@@ -8,7 +8,7 @@ var containerFlags = command.FlagGroup{Title: "Container", Flags: []string{
 }}
 
 // GeneralFlags is the last heading in the help of each command that writes a resource.
-var GeneralFlags = command.FlagGroup{Title: "General", Flags: []string{"file", "label", "reason", "adopt-data", "dry-run", "plan", "detach", "wait", "wait-watch", "if-revision", "idempotency-key"}}
+var GeneralFlags = command.FlagGroup{Title: "General", Flags: []string{"file", "label", "reason", "adopt-data", "dry-run", "plan", "confirm", "detach", "wait", "wait-watch", "if-revision", "idempotency-key"}}
 
 // DeployFlagGroups are the headings in the help of deploy, and of the commands that write a template or a group.
 var DeployFlagGroups = []command.FlagGroup{

@@ -142,7 +142,7 @@ func (w *writeCommand[T]) run(ctx context.Context, c *client.Client, args []stri
 		}
 	}
 
-	opts := w.conditions.Options()
+	opts := append(w.conditions.Options(), Confirmed(w.cmd))
 	if w.Options != nil {
 		opts = append(opts, w.Options(w.cmd, name)...)
 	}

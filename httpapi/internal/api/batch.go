@@ -3,7 +3,6 @@ package api
 import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 )
 
 // Batch is a request with descriptions, and the command that was made of it on a strongly read state.
@@ -17,13 +16,11 @@ type Batch struct {
 	ReshardNotes map[string][]string
 	// ReshardBytes is the memory that a node needs for all reshards of the command.
 	ReshardBytes int64
-	// Newer has an entry for each item that may omit fields which the client does not know.
-	Newer map[fsm.Ref]*jsonbody.NewerFields
 }
 
 // AppendPut reads a description as the resource's PUT does, and appends the write to a list of the batch's command.
 func AppendPut[C fsm.Command, T any](list *[]C, r Resource[T], c *Call, b *Batch, d client.Description) error {
-	command, newer, err := r.readKeepingNewer(c, b.State, d.Fields)
+	command, err := r.Read(c, DecoderOf(d.Fields))
 	if err != nil {
 		return err
 	}
@@ -31,9 +28,6 @@ func AppendPut[C fsm.Command, T any](list *[]C, r Resource[T], c *Call, b *Batch
 	*list = append(*list, command(nil).(C))
 	if c.PasswordsWarning != "" {
 		b.PasswordsWarnings[d.Ref()] = "warning: " + c.PasswordsWarning
-	}
-	if r.mayOmitNewer(c, b.State.Level()) {
-		b.Newer[d.Ref()] = newer
 	}
 	return nil
 }

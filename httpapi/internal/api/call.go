@@ -32,7 +32,6 @@ type Call struct {
 	requestID string
 	Caller    *fsm.Token // whose rights count; of no role on public routes
 	Query     Query      // nil when there is none
-	Level     int        // the client's feature level; 0 on routes without a JSON body
 	// Params replaces the parameters of the path while one description of many is read.
 	Params map[string]string
 
@@ -152,12 +151,6 @@ func runCall(c *Call) error {
 func handleCall(c *Call) (err error) {
 	if err := parseQuery(c); err != nil {
 		return err
-	}
-	if c.Route.Body != nil || c.Route.ID == "export" {
-		c.Level, err = clientLevel(c.gin.Request.Header)
-		if err != nil {
-			return err
-		}
 	}
 	if !c.Route.Write {
 		return handleConditionally(c)

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // MergePatch is the media type of a JSON merge patch.
@@ -29,12 +30,9 @@ type Resource[T any] struct {
 	// Keep drops from a row, before a patch is merged into it, the fields that
 	// mean nothing beside the patch; nil for none. It may also replace the patch's fields.
 	Keep func(row, patch map[string]any)
-	// Inherit returns the stored fields that an older client's description may keep; nil for all of the row.
-	Inherit func(c *Call, s *fsm.State, old *T, sent map[string]any) map[string]any
-	// DependsOnRowAlone reports whether an older client's description needs nothing of the state but its row. It must
-	// be nil if a kept field can avert a refusal that the command gives before it checks the revision.
-	DependsOnRowAlone func(s *fsm.State, key string, description []byte) bool
-	Guard             Guard
+	// Kind is set if the kind has dangerous changes, which PUT and PATCH then check.
+	Kind  string
+	Guard Guard
 	// OnInvalid may still respond to a PUT whose command was refused as invalid; nil returns the refusal.
 	OnInvalid func(c *Call, put fsm.Command, refusal error) error
 	// Warn returns the warning about a patch that has left a row, or ""; nil for none. before is the state that was patched.
@@ -128,7 +126,7 @@ func (r Resource[T]) patchOnce(c *Call, s *fsm.State, patch map[string]any, want
 	if err := s.CheckRevision(r.Noun, key, want, fsm.RevisionFor(old, want)); err != nil {
 		return w, err
 	}
-	raw, err := r.Merged(c, old, patch)
+	raw, err := r.Merged(old, patch)
 	if err != nil {
 		return w, err
 	}
@@ -137,26 +135,44 @@ func (r Resource[T]) patchOnce(c *Call, s *fsm.State, patch map[string]any, want
 		return w, err
 	}
 
-	cmd := command(&revision)
-	if r.Guard.isNeededFor(raw) {
-		if s, err = c.StrongState(); err != nil {
-			return w, err
-		}
-		if cmd, _, err = r.Guard.Check(c, s, cmd); err != nil {
-			return w, guardRefusal{err}
-		}
+	cmd, err := r.checkPatched(c, command(&revision), raw, patch)
+	if err != nil {
+		return w, err
 	}
 	return Propose(fsm.WithRequestID(c.Ctx, id), c.s.cfg.Cluster, cmd, r.Table, key)
 }
 
+// checkPatched returns the command of a patch that may be proposed. It reads a strong state only if a check needs one.
+func (r Resource[T]) checkPatched(c *Call, cmd fsm.Command, merged []byte, patch map[string]any) (fsm.Command, error) {
+	isGuarded, mayHaveSideEffects := r.Guard.isNeededFor(merged), deploy.MayHaveSideEffects(r.Kind, patch)
+	if !isGuarded && !mayHaveSideEffects {
+		return cmd, nil
+	}
+	s, err := c.StrongState()
+	if err != nil {
+		return nil, err
+	}
+
+	if isGuarded {
+		cmd, _, err = r.Guard.Check(c, s, cmd)
+	}
+	if err == nil && mayHaveSideEffects {
+		cmd, err = c.CheckDangers(s, cmd, fsm.Ref{Kind: r.Kind, Name: r.Key(c)}, deploy.SideEffects)
+	}
+	if err != nil && fsm.KindOf(err) != fsm.StaleRevision { // a patch of an old row is merged again
+		return nil, guardRefusal{err}
+	}
+	return cmd, err
+}
+
 // Merged returns the row with the patch merged in, as a description.
-func (r Resource[T]) Merged(c *Call, old *T, patch map[string]any) ([]byte, error) {
+func (r Resource[T]) Merged(old *T, patch map[string]any) ([]byte, error) {
 	row := jsonbody.ObjectOf(old)
 	if r.Keep != nil {
 		patch = maps.Clone(patch) // the next attempt must see it as it was sent
 		r.Keep(row, patch)
 	}
-	return json.Marshal(client.MergePatch(row, PatchKeepingNewer(c, old, patch)))
+	return json.Marshal(client.MergePatch(row, jsonbody.ObjectOf(patch)))
 }
 
 // AttemptID returns the request ID for the next attempt of a write that is merged into a row, or the ID under which it has

@@ -2,14 +2,13 @@ package api
 
 import (
 	"errors"
-	"reflect"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
-// Put creates the row that the path names, or replaces all of it that the client knows.
+// Put creates the row that the path names, or replaces all of it.
 func (r Resource[T]) Put(c *Call) error {
 	b := buffers.Get().(*buffer)
 	defer putBuffer(b)
@@ -23,16 +22,9 @@ func (r Resource[T]) Put(c *Call) error {
 	}
 
 	createsOnly := want != nil && *want == 0
-	isGuarded := r.Guard.isNeededFor(raw)
-	dependsOnState := isGuarded || r.mayOmitNewer(c, fsm.NewestLevel)
+	dependsOnState := r.Kind != "" || r.Guard.isNeededFor(raw)
 	if createsOnly || !dependsOnState {
 		return r.putAsSent(c, raw, want)
-	}
-
-	if want == nil && !isGuarded && r.DependsOnRowAlone != nil {
-		if again, err := r.putOnOwnState(c, raw); !again {
-			return err
-		}
 	}
 
 	for range limits.ReplaceAttempts {
@@ -52,43 +44,12 @@ func (r Resource[T]) putAsSent(c *Call, raw []byte, want *uint64) error {
 	return r.save(c, command(want))
 }
 
-// putOnOwnState spares an older client a strong read. If this node's state has nothing that the description could
-// keep, it is proposed as it is, on the condition that the row is still that one. Otherwise, or if the row has
-// changed, it does not respond.
-func (r Resource[T]) putOnOwnState(c *Call, raw []byte) (again bool, err error) {
-	s, key := c.s.cfg.Cluster.State(), r.Key(c)
-	isRetry := s.Requests.Has(fsm.RequestIDFrom(c.Ctx))
-	if isRetry || !r.DependsOnRowAlone(s, key, raw) {
-		return true, nil
-	}
-
-	var revision uint64
-	if old, exists := r.Table(s).Get(key); exists {
-		if newer := (jsonbody.NewerFields{Level: c.Level}); newer.AreSetIn(reflect.ValueOf(old)) {
-			return true, nil
-		}
-		revision = fsm.RevisionOf(old)
-	}
-
-	command, err := r.Read(c, DecoderOf(raw))
-	if err != nil { // a newer row may have the fields that the description lacks
-		return true, err
-	}
-
-	err = r.save(c, command(&revision))
-	return IsOvertaken(err), err
-}
-
-// putOnState completes the description from a strong state, and proposes it if the row is still the same. It makes
+// putOnState checks the description against a strong state, and proposes it if the row is still the same. It makes
 // one attempt, and responds unless another write has come between its read and its own.
 func (r Resource[T]) putOnState(c *Call, raw []byte, want *uint64) (again bool, err error) {
 	s, err := c.StrongState()
 	if err != nil {
 		return false, err
-	}
-	isGuarded := r.Guard.isNeededFor(raw)
-	if !isGuarded && !r.mayOmitNewer(c, s.Level()) {
-		return false, r.putAsSent(c, raw, want)
 	}
 
 	key := r.Key(c)
@@ -100,12 +61,13 @@ func (r Resource[T]) putOnState(c *Call, raw []byte, want *uint64) (again bool, 
 		return false, Reply(c, AnsweredBefore(s, id, r.Table, key), func(row *T) any { return row })
 	}
 
-	command, newer, err := r.readKeepingNewer(c, s, raw)
+	command, err := r.Read(c, DecoderOf(raw))
 	if err != nil {
 		return false, err
 	}
 	var revision uint64
-	if old, exists := r.Table(s).Get(key); exists {
+	old, exists := r.Table(s).Get(key)
+	if exists {
 		revision = fsm.RevisionFor(old, want)
 	}
 	if err := s.CheckRevision(r.Noun, key, want, revision); err != nil {
@@ -114,18 +76,22 @@ func (r Resource[T]) putOnState(c *Call, raw []byte, want *uint64) (again bool, 
 	}
 
 	cmd, warning := command(&revision), ""
-	if isGuarded {
-		if cmd, warning, err = r.Guard.Check(c, s, cmd); err != nil {
-			c.Note(err)
-			return false, err
-		}
+	if r.Guard.isNeededFor(raw) {
+		cmd, warning, err = r.Guard.Check(c, s, cmd)
+	}
+	if err == nil && exists && r.Kind != "" {
+		cmd, err = c.CheckDangers(s, cmd, fsm.Ref{Kind: r.Kind, Name: key}, deploy.Dangers)
+	}
+	if err != nil {
+		c.Note(err)
+		return false, err
 	}
 
 	attempt := *c
 	attempt.Ctx = fsm.WithRequestID(c.Ctx, id)
 	attempt.Warning = warning
 	err = r.save(&attempt, cmd)
-	return IsOvertaken(err), newer.Explain(err)
+	return IsOvertaken(err), err
 }
 
 // save has the command of a PUT applied, and responds.

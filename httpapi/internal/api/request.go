@@ -139,12 +139,13 @@ func checkParam(known []Param, name string, values []string) string {
 		return "is not a known parameter" + spell.DidYouMean(spell.Nearest(name, names))
 	}
 	p := known[at]
+	isUnlisted := func(value string) bool { return !slices.Contains(p.Enum, value) }
 	switch {
+	case len(p.Enum) > 0 && slices.ContainsFunc(values, isUnlisted):
+		return "must be one of " + strings.Join(p.Enum, ", ")
 	case p.Repeated && len(values) <= limits.MaxRepeated:
 	case len(values) != 1:
 		return "is set more than once"
-	case len(p.Enum) > 0 && !slices.Contains(p.Enum, values[0]):
-		return "must be one of " + strings.Join(p.Enum, ", ")
 	case p.IsTime:
 		if millis, err := strconv.ParseUint(values[0], 10, 63); err != nil || millis > limits.MaxUnixMilli {
 			return "must be a time in Unix milliseconds"

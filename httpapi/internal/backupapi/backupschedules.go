@@ -36,7 +36,8 @@ func (h *Handlers) backupScheduleRoutes() []*api.Route {
 		{ID: "get-backup-schedule", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a backup schedule with its backups",
 			Access: api.Admin, Read: true, Answer: fsm.BackupSchedule{}, ETag: api.ETagOfRow, Handle: getBackupSchedule},
 		{ID: "put-backup-schedule", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create or replace a backup schedule",
-			Access: api.Admin, Write: true, Conditional: true, Body: fsm.BackupSchedule{}, Answer: fsm.BackupSchedule{}, ETag: api.ETagOfRow, Handle: backupScheduleResource.Put},
+			Access: api.Admin, Write: true, Conditional: true, Body: fsm.BackupSchedule{}, Answer: fsm.BackupSchedule{}, ETag: api.ETagOfRow, Handle: backupScheduleResource.Put,
+			Query: []api.Param{api.ConfirmParam(fsm.KindBackupSchedule)}},
 		{ID: "patch-backup-schedule", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a backup schedule (JSON merge patch)",
 			Access: api.Admin, Write: true, Conditional: true, Body: fsm.BackupSchedule{}, Media: api.MergePatch, Answer: fsm.BackupSchedule{}, ETag: api.ETagOfRow, Handle: backupScheduleResource.Patch},
 		{ID: "delete-backup-schedule", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a backup schedule; its backups stay",
@@ -68,7 +69,7 @@ func getBackupSchedule(c *api.Call) error {
 
 // backupScheduleResource is how backup schedules are written. It is never changed.
 var backupScheduleResource = api.Resource[fsm.BackupSchedule]{
-	Noun: nounBackupSchedule, Command: fsm.PutBackupSchedule{}.Name(), Table: backupSchedules,
+	Noun: nounBackupSchedule, Kind: fsm.KindBackupSchedule, Command: fsm.PutBackupSchedule{}.Name(), Table: backupSchedules,
 	Key:  func(c *api.Call) string { return c.Param("schedule") },
 	Read: readBackupSchedule,
 }

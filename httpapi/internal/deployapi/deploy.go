@@ -19,11 +19,11 @@ func (h *Handlers) Routes() []*api.Route {
 		{ID: "deploy-group", Method: http.MethodPost, Path: "/v1/groups/{group}/deploy", Tag: "rollouts",
 			Summary: "Update or create a group and its template atomically, and start the rollout",
 			Access:  api.Deployer, Write: true, Conditional: true, Body: client.DeployRequest{}, Answer: client.Deployment{}, ETag: api.ETagOfRow, Handle: h.deployGroup,
-			Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
+			Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam, api.ConfirmParam(fsm.KindGroup)}},
 		{ID: "plan-deploy", Method: http.MethodPost, Path: "/v1/groups/{group}/deploy/plan", Tag: "rollouts",
 			Summary: "Show what a deploy would change",
 			Access:  api.Deployer, Body: client.DeployPlanRequest{}, Answer: fsm.Plan{}, Handle: h.planDeploy,
-			Query: []api.Param{api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
+			Query: []api.Param{api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam, api.ConfirmParam(fsm.KindGroup)}},
 	}
 }
 
@@ -72,6 +72,13 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 	if err != nil {
 		return false, err
 	}
+	if d.before != nil {
+		if _, err := d.preview(c, s); err != nil {
+			c.Note(err)
+			return false, err
+		}
+	}
+
 	res, err := c.Cluster().Propose(fsm.WithRequestID(c.Ctx, id), d.command)
 	if err != nil {
 		return fsm.KindOf(err) == fsm.StaleRevision, err

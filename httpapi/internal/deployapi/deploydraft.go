@@ -81,12 +81,28 @@ type deployDraft struct {
 	before      *fsm.Group
 	baseVersion int
 	notes       []string
+	// namesTurns is true if the template's patch has the field turns, and so confirms their removal.
+	namesTurns bool
+}
+
+// preview returns the plan of the command, or refuses side effects that the request does not confirm.
+func (d *deployDraft) preview(c *api.Call, s *fsm.State) (*fsm.Plan, error) {
+	plan, err := d.command.Preview(s, c.Caller.Actor())
+	if err != nil {
+		return nil, err
+	}
+
+	group := plan.Items[1]
+	group.Drops = deploy.Drops(s, &group)
+	isNamed := func(danger deploy.Danger) bool { return danger.Field == deploy.FieldTurns && d.namesTurns }
+	return plan, c.CheckConfirmed(group.Ref, slices.DeleteFunc(deploy.SideEffects(group), isNamed))
 }
 
 // draftDeploy merges the patches into a state's rows, and reads the results as the PUTs of a template and a group do.
 func (h *Handlers) draftDeploy(c *api.Call, s *fsm.State, patches client.DeployRequest, want *uint64) (*deployDraft, error) {
 	name := c.Param("group")
 	d := &deployDraft{}
+	_, d.namesTurns = patches.Template["turns"]
 	old := &fsm.Group{Name: name, Template: name}
 	if g, exists := s.Groups.Get(name); exists {
 		d.before, old = g, g
@@ -128,7 +144,7 @@ func templateChange(c *api.Call, s *fsm.State, g *fsm.Group, patch map[string]an
 			return change, err
 		}
 	}
-	change.Patch = api.PatchKeepingNewer(c, change.Base, patch)
+	change.Patch = jsonbody.ObjectOf(patch) // a copy, because the next attempt must see it as it was sent
 
 	digest, _ := patch["artifact"].(string)
 	if !fsm.ValidDigest(digest) { // the template's validation reports a malformed one
@@ -192,7 +208,7 @@ func (d *deployDraft) addGroup(c *api.Call, groups api.Resource[fsm.Group], old 
 		patch["version"] = 0
 	}
 
-	raw, err := groups.Merged(c, old, patch)
+	raw, err := groups.Merged(old, patch)
 	if err != nil {
 		return err
 	}

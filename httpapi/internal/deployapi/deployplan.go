@@ -57,7 +57,7 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 	if err := s.CheckLevel(d.command); err != nil {
 		return err
 	}
-	plan, err := d.command.Preview(s, c.Caller.Actor())
+	plan, err := d.preview(c, s)
 	if err != nil {
 		return err
 	}

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/deployapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/groupapi"
-	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/httpapi/internal/templateapi"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
@@ -59,6 +59,7 @@ func (h *Handlers) planDescriptions(c *api.Call) error {
 		return err
 	}
 
+	b.noteReviews(plan)
 	h.deps.InspectPlannedImages(c, plan)
 	deployapi.NoteUnlaunchable(c, plan)
 	return c.JSON(http.StatusOK, b.withNotes(c.Cluster().State(), plan))
@@ -69,11 +70,18 @@ func (h *Handlers) applyDescriptions(c *api.Call) error {
 	if err != nil {
 		return err
 	}
+	canReview, err := c.CanReview()
+	if err != nil {
+		return err
+	}
 
 	for range limits.ReplaceAttempts {
 		b := asked
 		if err := h.draft(c, &b); err != nil {
 			return err
+		}
+		if b.Request.Plan != "" && !canReview {
+			return b.applyIfHarmless(c)
 		}
 		if b.Request.Plan != "" {
 			return b.apply(c)
@@ -96,8 +104,41 @@ func (b *batch) apply(c *api.Call) error {
 	return c.JSON(http.StatusOK, b.withNotes(before, cmp.Or(plan, &fsm.Plan{Hash: b.Request.Plan})))
 }
 
+// applyIfHarmless applies a request whose client has not shown its plan's dangers to anybody, unless there are some.
+func (b *batch) applyIfHarmless(c *api.Call) error {
+	if b.State.Requests.Has(fsm.RequestIDFrom(c.Ctx)) { // the log repeats its first response
+		return b.apply(c)
+	}
+
+	plan, err := b.Command.Preview(b.State, c.Caller.Actor())
+	if err != nil {
+		c.Note(err)
+		return b.locate(err)
+	}
+
+	b.noteReviews(plan)
+	for _, item := range plan.Items {
+		if dangers := deploy.Dangers(item); len(dangers) > 0 {
+			err := fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", deploy.Describe(item.Ref, dangers)).
+				WithHint("this client is too old to confirm that change; upgrade it")
+			c.Note(err)
+			return err
+		}
+	}
+	return b.apply(c)
+}
+
+// noteReviews adds to a previewed plan what its groups lose, and why its items need confirmation.
+func (b *batch) noteReviews(plan *fsm.Plan) {
+	for k := range plan.Items {
+		item := &plan.Items[k]
+		item.Drops = deploy.Drops(b.State, item)
+		item.Review = deploy.ReasonToReview(*item)
+	}
+}
+
 // applyUnreviewed applies a request without the hash of a plan. It makes the plan itself, refuses what needs a
-// review, and applies exactly that plan. Otherwise it could undo a rollback, or another client's write of a newer field.
+// review, and applies exactly that plan. Otherwise it could undo a rollback, or remove a protection that was just added.
 func (b *batch) applyUnreviewed(c *api.Call) error {
 	id, answered, err := api.AttemptID(c.Ctx, b.State, b.Command.Name(), true)
 	if err != nil {
@@ -131,14 +172,19 @@ func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
 		fields[d.Ref()] = d.Fields
 	}
 
+	b.noteReviews(plan)
+	var reasons []string
 	for _, item := range plan.Items {
 		item.Retries = item.Retries && groupapi.FollowsTemplate(fields[item.Ref])
 		if why := deploy.ReasonToReview(item); why != "" {
-			return fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", why).
-				WithHint("to apply it anyway, review it with POST /v1/plan, and send its hash as \"plan\"")
+			reasons = append(reasons, why)
 		}
 	}
-	return nil
+	if len(reasons) == 0 {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", strings.Join(reasons, "; ")).
+		WithHint("to apply it anyway, review it with POST /v1/plan, and send its hash as \"plan\"")
 }
 
 // withNotes returns a copy of a plan with the consequences that the command does not know.
@@ -149,9 +195,6 @@ func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings(), deployapi.GroupNotes(before, &item))
 		if warning, has := b.PasswordsWarnings[item.Ref]; has {
 			notes = append(notes, warning)
-		}
-		if newer := b.Newer[item.Ref]; newer != nil && len(newer.Kept) > 0 {
-			notes = append(notes, newer.Note())
 		}
 		noted.Items[k].Consequences = notes
 	}
@@ -168,8 +211,8 @@ func (h *Handlers) exportDescriptions(c *api.Call) error {
 	}
 	out := client.ApplyRequest{Items: []client.Description{}}
 	for _, r := range s.Describable(c.Caller) {
-		// An export must be one that its client can read, and that this cluster can plan. Kinds up to level 11 were always in it.
-		if k, err := h.deps.Kinds.Described(r.Kind); err != nil || k.Level > max(min(c.Level, s.Level()), fsm.LevelOperations) {
+		// An export must be one that this cluster can plan. Kinds up to level 11 were always in it.
+		if k, err := h.deps.Kinds.Described(r.Kind); err != nil || k.Level > max(s.Level(), fsm.LevelOperations) {
 			continue
 		}
 
@@ -211,7 +254,6 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 	}
 	b.PasswordsWarnings = map[fsm.Ref]string{}
 	b.ReshardNotes = map[string][]string{}
-	b.Newer = map[fsm.Ref]*jsonbody.NewerFields{}
 	described := map[fsm.Ref]bool{}
 	hasKind := map[string]bool{}
 	for _, d := range req.Items {
@@ -221,7 +263,7 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 	b.Command = fsm.ApplyDescriptions{Plan: req.Plan, Delete: req.Delete}
 	if req.Prune {
 		// Files without a kind for admins do not manage it: pruning would silence the cluster, delete its machines, or end
-		// its backups. Nor do they manage a kind that is newer than their client.
+		// its backups.
 		stays := func(r fsm.Ref) bool {
 			k, err := h.deps.Kinds.Described(r.Kind)
 			if err != nil || !k.Prunable || described[r] {
@@ -230,7 +272,7 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 			if keyspace, exists := b.State.Keyspaces.Get(r.Name); exists && r.Kind == fsm.KindKeyspace && keyspace.IsDurable() {
 				return true // its group has created it, so files need not describe it
 			}
-			isOptional := k.Role == fsm.RoleAdmin || k.Level > max(c.Level, fsm.LevelCanaries)
+			isOptional := k.Role == fsm.RoleAdmin
 			return isOptional && !hasKind[r.Kind]
 		}
 		b.Command.Delete = slices.DeleteFunc(b.State.Describable(c.Caller), stays)

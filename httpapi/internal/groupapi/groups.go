@@ -35,9 +35,9 @@ func (h *Handlers) groupRoutes() []*api.Route {
 		{ID: "get-group", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a group",
 			Access: api.Viewer, Read: true, Answer: fsm.Group{}, ETag: api.ETagOfRow, Handle: getGroup},
 		{ID: "put-group", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create or replace a group",
-			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Put, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam}},
+			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Put, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam, api.ConfirmParam(fsm.KindGroup)}},
 		{ID: "patch-group", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a group (JSON merge patch)",
-			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Media: api.MergePatch, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Patch, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam}},
+			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Media: api.MergePatch, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Patch, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.ConfirmParam(fsm.KindGroup)}},
 		{ID: "delete-group", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Drain a group's instances, then delete it",
 			Access: api.Deployer, Write: true, Conditional: true, Answer: fsm.Group{}, Status: http.StatusAccepted, ETag: api.ETagOfRow, Handle: deleteGroup},
 		{ID: "scale-group", Method: http.MethodPost, Path: one + "/scale", Tag: tag, Summary: "Set a group's desired size",
@@ -69,7 +69,7 @@ func getGroup(c *api.Call) error { return api.Show(c, api.FindGroup) }
 // newGroupResource is how groups are written. It is never changed.
 func (h *Handlers) newGroupResource() api.Resource[fsm.Group] {
 	return api.Resource[fsm.Group]{
-		Noun: "group", Command: fsm.PutGroup{}.Name(), Table: Table,
+		Noun: "group", Kind: fsm.KindGroup, Command: fsm.PutGroup{}.Name(), Table: Table,
 		Key: func(c *api.Call) string { return c.Param("group") },
 		Read: func(c *api.Call, body api.Decoder) (func(*uint64) fsm.Command, error) {
 			const absent = math.MinInt

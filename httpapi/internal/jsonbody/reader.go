@@ -349,7 +349,6 @@ type Shape struct {
 	// Of a struct, the fields by their names in JSON.
 	Names     []string
 	Index     [][]int // in the struct
-	levels    []int   // see fieldLevel
 	byName    map[string]int
 	needs     uint64 // bit n: field n must be given, and not be null
 	defaulted uint64 // likewise, for the fields that only a description that was read must have
@@ -381,7 +380,6 @@ func ShapeOf(t reflect.Type) *Shape {
 			}
 			s.byName[name] = len(s.Names)
 			s.Names, s.Index = append(s.Names, name), append(s.Index, f.Index)
-			s.levels = append(s.levels, fieldLevel(t, f.Index, name))
 		}
 	}
 	shapes.Store(t, s)

@@ -39,7 +39,8 @@ func (h *Handlers) keyspaceRoutes() []*api.Route {
 		{ID: "get-keyspace", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a keyspace",
 			Access: api.Viewer, Own: "keyspace", Read: true, Answer: fsm.Keyspace{}, ETag: api.ETagOfRow, Handle: getKeyspace},
 		{ID: "put-keyspace", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create a keyspace, or change how its shards are placed",
-			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Keyspace{}, Answer: fsm.Keyspace{}, Headers: []string{client.HeaderWarning}, ETag: api.ETagOfRow, Handle: keyspaceResource.Put},
+			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Keyspace{}, Answer: fsm.Keyspace{}, Headers: []string{client.HeaderWarning}, ETag: api.ETagOfRow, Handle: keyspaceResource.Put,
+			Query: []api.Param{api.ConfirmParam(fsm.KindKeyspace)}},
 		{ID: "patch-keyspace", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a keyspace (JSON merge patch)",
 			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Keyspace{}, Media: api.MergePatch, Answer: fsm.Keyspace{}, ETag: api.ETagOfRow, Handle: keyspaceResource.Patch},
 		{ID: "delete-keyspace", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a keyspace; data stored by its owner instances is not deleted",
@@ -93,7 +94,7 @@ func getKeyspace(c *api.Call) error { return api.Show(c, findKeyspace) }
 
 // keyspaceResource is how keyspaces are written. It is never changed.
 var keyspaceResource = api.Resource[fsm.Keyspace]{
-	Noun: "keyspace", Command: fsm.PutKeyspace{}.Name(), Table: keyspaces,
+	Noun: "keyspace", Kind: fsm.KindKeyspace, Command: fsm.PutKeyspace{}.Name(), Table: keyspaces,
 	Key: func(c *api.Call) string { return c.Param("keyspace") },
 	Read: func(c *api.Call, body api.Decoder) (func(*uint64) fsm.Command, error) {
 		var k fsm.Keyspace

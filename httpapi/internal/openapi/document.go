@@ -150,14 +150,11 @@ func headerParams(r *api.Route) []*huma.Param {
 	if r.Revalidates() {
 		list = add(list, "If-None-Match", "Respond with 304 if the resource still has this ETag.")
 	}
-	if (r.Conditional && r.Body != nil && r.ID != "configure-acme") || r.ID == "plan" || r.ID == "apply" {
-		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Omitted fields above it keep their values.")
-	}
-	if r.ID == "export" {
-		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Newer kinds of resources are left out.")
+	if r.ID == "apply" {
+		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. Below 17, a plan's hash confirms no dangerous change.")
 	}
 	if r.ID == "list-events" || r.Service {
-		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. From 13 on, stream.stale is an event, and not a comment.")
+		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. From 13 on, stream.stale is an event, and not a comment.")
 	}
 	if r.ID == "list-events" || r.ID == "get-state" || r.Service {
 		list = add(list, "Last-Event-ID", "Resume a stream after this event.")

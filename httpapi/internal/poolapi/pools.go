@@ -32,7 +32,8 @@ func poolRoutes() []*api.Route {
 		{ID: "get-pool", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a node pool with its decisions and machines, including recently deleted ones",
 			Access: api.Viewer, Read: true, Answer: client.Pool{}, ETag: api.ETagOfSettings, Handle: getPool},
 		{ID: "put-pool", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create or replace a node pool",
-			Access: api.Admin, Write: true, Conditional: true, Body: fsm.NodePool{}, Answer: fsm.NodePool{}, ETag: api.ETagOfRow, Handle: poolResource.Put},
+			Access: api.Admin, Write: true, Conditional: true, Body: fsm.NodePool{}, Answer: fsm.NodePool{}, ETag: api.ETagOfRow, Handle: poolResource.Put,
+			Query: []api.Param{api.ConfirmParam(fsm.KindPool)}},
 		{ID: "patch-pool", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a node pool (JSON merge patch)",
 			Access: api.Admin, Write: true, Conditional: true, Body: fsm.NodePool{}, Media: api.MergePatch, Answer: fsm.NodePool{}, ETag: api.ETagOfRow, Handle: poolResource.Patch},
 		{ID: "delete-pool", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a node pool; it exists until its nodes are drained and their machines deleted",
@@ -71,7 +72,7 @@ func getPool(c *api.Call) error {
 
 // poolResource is how node pools are written. It is never changed.
 var poolResource = api.Resource[fsm.NodePool]{
-	Noun: "pool", Command: fsm.PutNodePool{}.Name(),
+	Noun: "pool", Kind: fsm.KindPool, Command: fsm.PutNodePool{}.Name(),
 	Table: func(s *fsm.State) *fsm.Table[fsm.NodePool] { return &s.NodePools },
 	Key:   func(c *api.Call) string { return c.Param("pool") },
 	Read:  readPool,

@@ -30,7 +30,7 @@ func RolloutRoutes() []*api.Route {
 		act("rollback", "Roll back the rollout in progress, or return to the previous good version",
 			func(c *api.Call, g string, id int) fsm.Command {
 				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.Query.Number("version", 0), Reason: c.Query.Get("reason"), ChangeVolumes: c.Query.Flag(api.ChangeVolumesParam.Name)}
-			}, api.RolloutReason, ifRollout, api.ChangeVolumesParam, api.Param{Name: "version", Kind: "integer", Doc: "An earlier version that ran successfully in this group."}),
+			}, api.RolloutReason, ifRollout, api.ChangeVolumesParam, api.ConfirmParam(fsm.KindGroup), api.Param{Name: "version", Kind: "integer", Doc: "An earlier version that ran successfully in this group."}),
 		act("restart", "Replace all instances with a rollout of the same version",
 			func(c *api.Call, g string, _ int) fsm.Command {
 				return fsm.RestartGroup{Group: g, Reason: c.Query.Get("reason")}
@@ -84,6 +84,12 @@ func promoteRollout(c *api.Call) error {
 // steerRollout has a command applied and responds with the rollout that it was about. A request
 // that is sent again gets that rollout too, and not one that has begun since.
 func steerRollout(c *api.Call, cmd fsm.Command) error {
+	if rollback, isRollback := cmd.(fsm.RollBackGroup); isRollback {
+		if err := checkRollback(c, rollback); err != nil {
+			return err
+		}
+	}
+
 	before := c.Cluster().State()
 	res, err := c.Write(cmd)
 	if err != nil {
@@ -106,4 +112,21 @@ func steerRollout(c *api.Call, cmd fsm.Command) error {
 		}
 	}
 	return api.ErrOutcomeLost()
+}
+
+// checkRollback refuses a rollback with side effects that the request does not confirm.
+func checkRollback(c *api.Call, rollback fsm.RollBackGroup) error {
+	s, err := c.StrongState()
+	if err != nil {
+		return err
+	}
+	if s.Requests.Has(fsm.RequestIDFrom(c.Ctx)) { // the log repeats its first response
+		return nil
+	}
+
+	_, err = c.CheckDangers(s, rollback, fsm.Ref{Kind: fsm.KindGroup, Name: rollback.Group}, deploy.SideEffects)
+	if err != nil {
+		c.Note(err)
+	}
+	return err
 }

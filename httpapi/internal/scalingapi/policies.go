@@ -9,7 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/scaling/cron/calendar"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -92,26 +91,7 @@ var policyResource = api.Resource[fsm.Policy]{
 			return fsm.PutPolicy{Policy: p, IfRevision: revision, UsualCooldown: usual}
 		}, api.SameName("policy", "group", c.Param("group"), sentGroup, err)
 	},
-	Inherit:   inheritPolicy,
 	OnInvalid: replyIfStored,
-}
-
-// inheritPolicy returns the fields that an older client's policy may keep. With another type or metric it
-// loses the fields that described the old one.
-func inheritPolicy(_ *api.Call, _ *fsm.State, old *fsm.Policy, sent map[string]any) map[string]any {
-	row := jsonbody.ObjectOf(old)
-	kind, _ := sent["type"].(string)
-	next := fsm.Policy{Type: fsm.PolicyType(kind)}
-	if next.Type != old.Type && (!next.IsStep() || !old.IsStep()) {
-		for _, field := range []string{"target", "above", "schedule", "steps"} {
-			delete(row, field)
-		}
-	}
-	if sent["metric"] != old.Metric {
-		delete(row, "query")
-		delete(row, "formula")
-	}
-	return row
 }
 
 // replyIfStored responds with the stored policy if a refused put describes exactly that

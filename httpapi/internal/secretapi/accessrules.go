@@ -1,7 +1,6 @@
 package secretapi
 
 import (
-	"net/http"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -14,15 +13,10 @@ import (
 
 const passwordsHint = "write one USER:PASSWORD per line, or the output of htpasswd -nB USER"
 
-// CheckAccessRules refuses a group whose new password secret has no logins, and a PUT that drops an access rule: its
-// sender may not know that somebody has added one.
+// CheckAccessRules refuses a group whose new password secret has no logins.
 func (h *Handlers) CheckAccessRules(c *api.Call, g *fsm.Group) error {
 	service := g.Service
-	if service == nil || service.IsInternal() {
-		return nil
-	}
-	isPut := c.Route.Method == http.MethodPut
-	if !isPut && service.BasicAuthSecret == "" {
+	if service == nil || service.IsInternal() || service.BasicAuthSecret == "" {
 		return nil
 	}
 
@@ -33,13 +27,6 @@ func (h *Handlers) CheckAccessRules(c *api.Call, g *fsm.Group) error {
 	old := &fsm.Service{}
 	if stored, exists := s.Groups.Get(g.Name); exists && stored.Service != nil {
 		old = stored.Service
-	}
-
-	dropsRanges := len(old.AllowFrom) > 0 && len(service.AllowFrom) == 0
-	dropsPasswords := old.BasicAuthSecret != "" && service.BasicAuthSecret == ""
-	if isPut && (dropsRanges || dropsPasswords) {
-		return fsm.Errorf(fsm.Conflict, "group", g.Name, "exists with an access rule that this description omits").
-			WithHint("keep service.allowFrom and service.basicAuthSecret; to remove one, set it to null in a PATCH")
 	}
 
 	name := service.BasicAuthSecret

@@ -156,8 +156,6 @@ func (h *Handlers) newTemplateResource() api.Resource[fsm.Template] {
 			client.DropCheckFields(row, patch)
 			dropProgram(row, patch)
 		},
-		Inherit:           inheritTemplate,
-		DependsOnRowAlone: templateDependsOnRowAlone,
 	}
 }
 

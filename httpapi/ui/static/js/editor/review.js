@@ -7,7 +7,7 @@ import { hint } from '../hint.js'
 import { STRONG } from '../form.js'
 import { draw } from '../navigation.js'
 import { get, send } from '../net.js'
-import { state, whyNot } from '../store.js'
+import { whyNot } from '../store.js'
 import { sentence } from '../words.js'
 
 /**
@@ -15,21 +15,18 @@ import { sentence } from '../words.js'
  * @typedef {import('../difference.js').Difference} Difference
  * @typedef {{ kind: string, name: string }} Ref
  * @typedef {Ref & {
- *   result: string, changes?: Difference[], consequences?: string[], publishes?: boolean, retries?: boolean, reshards?: boolean, unlaunchable?: string,
+ *   result: string, changes?: Difference[], consequences?: string[], review?: string, reshards?: boolean, unlaunchable?: string,
  *   image?: { unmountedVolumes?: string[] },
  * }} PlanItem
  * @typedef {PlanItem & { isUnseen: boolean, theirs: Difference[] }} Item
  * @typedef {{ message: string, hint?: string, errors?: { field: string, message: string }[] }} Problem
  */
 
-/** The text carries every field that the cluster has. Without this, an export would leave out the newer kinds. */
-const levelHeader = () => ({ 'Paceline-Feature-Level': String(/** @type {{ featureLevel?: number } | null} */ (state.cluster)?.featureLevel ?? 11) })
-
 /**
  * Reads all resources that the token covers.
  * @returns {Promise<Description[]>}
  */
-export const exported = () => get('/v1/export' + STRONG, levelHeader()).then(all => all.items)
+export const exported = () => get('/v1/export' + STRONG).then(all => all.items)
 
 /**
  * @template {Ref} T
@@ -47,7 +44,7 @@ export const find = (list, ref) => list.find(item => item.kind === ref.kind && i
  */
 async function review(text, loaded, choices) {
   /** @type {{ hash?: string, items?: PlanItem[] }} */
-  const plan = await send('POST', '/v1/plan', { items: [], text, ...choices }, levelHeader())
+  const plan = await send('POST', '/v1/plan', { items: [], text, ...choices })
   const current = await exported()
 
   /** @type {Item[]} */
@@ -63,19 +60,11 @@ async function review(text, loaded, choices) {
  * Why an item needs its name typed.
  * @param {Item & { wasDeleted?: boolean }} item
  */
-function risksOf({ kind, changes = [], publishes, retries, isUnseen, theirs, wasDeleted }) {
-  const has = (/** @type {string} */ field, /** @type {(d: Difference) => boolean} */ test) => changes.some(d => d.field === field && test(d))
-  const isLowered = (/** @type {Difference} */ d) => Number(d.to ?? 0) < Number(d.from)
-
+function risksOf({ review: reason, isUnseen, theirs, wasDeleted }) {
   return [
     isUnseen && 'It exists, but was not opened in the editor. Fields that the text omits return to their defaults.',
     wasDeleted && 'It was deleted since you opened it.',
-    retries && 'It gets a version that was rolled back.',
-    publishes && 'More clients will be able to reach it.',
-    kind === 'backup-schedule' && has('keep', isLowered) && 'Backups will be deleted.',
-    kind === 'keyspace' && (has('replicas', isLowered) || has('inMemory', d => d.to === true)) && 'Copies of its data will be deleted.',
-    kind === 'pool' && (has('max', isLowered) || has('suspended', d => !d.to)) && 'Machines may be deleted.',
-    kind === 'acme' && has('eabKeyId', d => !d.to) && 'The key of the external account will be deleted.',
+    reason && sentence(reason),
     theirs.length > 0 && 'It has changed since you opened it. To keep these changes, cancel and choose Reload; applying undoes those that your text lacks:',
   ].filter(Boolean)
 }
@@ -153,7 +142,7 @@ function begin({ text, loaded }, onPlanned, onApplied) {
   }
 
   const request = () => ({
-    method: 'POST', path: '/v1/apply?' + new URLSearchParams({ reason: 'applied from the web UI' }), headers: levelHeader(),
+    method: 'POST', path: '/v1/apply?' + new URLSearchParams({ reason: 'applied from the web UI' }),
     body: { items: [], text, plan: plan?.hash, ...choices }, piped: text,
     cli: ['apply', '-f', '-', '--plan', plan?.hash, ...choices.adoptData ? ['--adopt-data'] : []],
   })

@@ -223,7 +223,9 @@ export function goBack(g, newest, release) {
       method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
       cli: cli(),
     }),
-    remedy: ({ hint }) => hint?.includes('--change-volumes') &&
-      h('p', null, 'To roll back anyway, run: ', h('code', null, asCLI({ cli: [...cli(), '--change-volumes'] }))),
+    remedy: ({ hint }) => {
+      const flags = hint?.match(/--change-volumes|--confirm [\w.]+/)?.[0].split(' ')
+      return flags && h('p', null, 'To roll back anyway, run: ', h('code', null, asCLI({ cli: [...cli(), ...flags] })))
+    },
   })
 }
