@@ -2,14 +2,15 @@ package artifact
 
 import (
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Describe returns the digest, size, executables and image that an upload of source would have. It uploads nothing.
-func Describe(ctx context.Context, source string) (*fsm.Artifact, error) {
+// Describe returns the digest, size, executables and image of the artifact that pack writes. It uploads nothing.
+func Describe(ctx context.Context, pack func(io.Writer) (digest string, err error)) (*fsm.Artifact, error) {
 	dir, err := os.MkdirTemp("", "paceline-describe-")
 	if err != nil {
 		return nil, err
@@ -23,7 +24,7 @@ func Describe(ctx context.Context, source string) (*fsm.Artifact, error) {
 	defer closeQuietly(packed)
 
 	a := &fsm.Artifact{}
-	a.Digest, err = Pack(ctx, packed, source)
+	a.Digest, err = pack(packed)
 	if err != nil {
 		return nil, err
 	}

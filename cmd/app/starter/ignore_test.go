@@ -20,8 +20,8 @@ func TestTheIgnoreFileDropsNoOrdinaryFile(t *testing.T) {
 		}
 
 		for name, want := range map[string]bool{
-			"lang/en/auth.json": false, "data/turn-order.json": false, "turn-order.json": false, "data/turn-20240101.json": false,
-			".env": true, "turn-6f1c0e4d.json": true, "auth.json": l.Name == "php",
+			"lang/en/auth.json": false, "data/turn-order.json": false, "turn-order.json": false, "turn-20240101.json": false,
+			".env": true, "auth.json": l.Name == "php",
 		} {
 			if got := rules.ExcludesFile(name); got != want {
 				t.Errorf("%s: %s is left out: %t", l.Name, name, got)

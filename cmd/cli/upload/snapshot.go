@@ -34,9 +34,9 @@ const maxSavedTurn = 16 << 20
 
 // isSavedTurn reports whether a file is a saved turn, which has a customer's data. Ordinary files have such names too,
 // such as turn-20240101.json, so the name decides only if the content cannot be read.
-func isSavedTurn(file string) bool {
+func isSavedTurn(file string, info os.FileInfo) bool {
 	name := filepath.Base(file)
-	if !strings.HasPrefix(name, "turn-") || !strings.HasSuffix(name, ".json") {
+	if !info.Mode().IsRegular() || !strings.HasPrefix(name, "turn-") || !strings.HasSuffix(name, ".json") {
 		return false
 	}
 
@@ -57,7 +57,7 @@ func IsPrivate(h *tar.Header) bool {
 // IsExecutable reports whether an entry of an artifact is an executable file.
 func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
 
-// PackWithoutEnv is [PackPath] for a directory, without saved turns and the files of [IsPrivate]. If the [EnvFile] in that directory
+// PackWithoutEnv is [PackPath] for a directory, without the files of [IsPrivate]. If the [EnvFile] in that directory
 // or in settingsDir is a link, it also leaves out the link's target.
 func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 	return func(w io.Writer) (string, error) {
@@ -65,7 +65,7 @@ func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
 
 		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			isPrivate := privateName.MatchString(path.Base(name)) || (info.Mode().IsRegular() && isSavedTurn(filepath.Join(dir, name)))
+			isPrivate := privateName.MatchString(path.Base(name)) || isSavedTurn(filepath.Join(dir, name), info)
 			return !info.IsDir() && (isPrivate || os.SameFile(own, info) || os.SameFile(ofSettings, info))
 		})
 	}

@@ -2,11 +2,14 @@ package upload_test
 
 import (
 	"archive/tar"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/cli/upload"
 )
 
@@ -44,15 +47,31 @@ func TestSavedTurnsAreKnownByTheirContent(t *testing.T) {
 		"data/turn-20240101.json": `{"player": 1}`, "data/turn-order.json": `[1, 2]`, "fixture.json": turn,
 	})
 
-	snapshot, err := upload.TakeSnapshot(upload.PackWithoutEnv(t.Context(), dir, dir))
+	want := []string{"data/turn-20240101.json", "data/turn-order.json", "fixture.json"}
+
+	described, err := upload.Describe(t.Context(), output.New(io.Discard, io.Discard, func(string) string { return "" }, time.Now), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer snapshot.Close()
 
-	want := []string{"data/turn-20240101.json", "data/turn-order.json", "fixture.json"}
-	got, err := snapshot.Find(func(h *tar.Header) bool { return h.Typeflag == tar.TypeReg })
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("the upload has %q, want %q; error: %v", got, want, err)
+	for name, pack := range map[string]upload.PackFunc{
+		"a folder's deploy": upload.PackWithoutEnv(t.Context(), dir, dir),
+		"another upload":    upload.PackPath(t.Context(), dir),
+	} {
+		t.Run(name, func(t *testing.T) {
+			snapshot, err := upload.TakeSnapshot(pack)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer snapshot.Close()
+
+			got, err := snapshot.Find(func(h *tar.Header) bool { return h.Typeflag == tar.TypeReg })
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("the upload has %q, want %q; error: %v", got, want, err)
+			}
+			if described.Digest != snapshot.Digest {
+				t.Errorf("a dry run has the digest %s, and the upload %s", described.Digest, snapshot.Digest)
+			}
+		})
 	}
 }

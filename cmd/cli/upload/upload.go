@@ -38,9 +38,14 @@ func Artifact(ctx context.Context, out *output.Printer, c *client.Client, path s
 // PackFunc writes an artifact, and returns its digest.
 type PackFunc func(io.Writer) (digest string, err error)
 
-// PackPath returns the function that packs an executable, a directory or an archive.
+// PackPath returns the function that packs an executable, an archive, or a directory without its saved turns.
 func PackPath(ctx context.Context, path string) PackFunc {
-	return func(w io.Writer) (string, error) { return artifact.Pack(ctx, w, path) }
+	return func(w io.Writer) (string, error) {
+		if info, err := os.Stat(path); err != nil || !info.IsDir() {
+			return artifact.Pack(ctx, w, path)
+		}
+		return artifact.PackExcept(ctx, w, path, func(name string, info os.FileInfo) bool { return isSavedTurn(filepath.Join(path, name), info) })
+	}
 }
 
 // packToFile packs what is at a path into a scratch file, which the caller closes.
@@ -111,7 +116,7 @@ func Describe(ctx context.Context, out *output.Printer, path string) (up Uploade
 		}
 	}
 
-	up.Artifact, err = artifact.Describe(ctx, path)
+	up.Artifact, err = artifact.Describe(ctx, PackPath(ctx, path))
 	if err != nil {
 		return up, ErrPacking(path, err)
 	}
