@@ -39,6 +39,7 @@ func writeFolder(t *testing.T, files map[string]string) string {
 func TestAnUploadNamesItsMissingPackages(t *testing.T) {
 	const needsPad, script = `{"dependencies": {"pad": "1"}}`, "#!/usr/bin/env node\n"
 	type files = map[string]string
+	binary := "\x7fELF" + strings.Repeat("\x00", 100)
 
 	cases := map[string]struct {
 		files files
@@ -56,7 +57,15 @@ func TestAnUploadNamesItsMissingPackages(t *testing.T) {
 		"not needed":                      {files{"package.json": `{"devDependencies": {"a": ""}, "dependencies": {"b": ""}, "optionalDependencies": {"b": ""}}`}, ""},
 		"a fixture":                       {files{"main.mjs": script, "test/package.json": needsPad}, ""},
 		"Plug'n'Play":                     {files{"package.json": needsPad, ".pnp.cjs": ""}, ""},
-		"a binary":                        {files{"package.json": needsPad, "server": "\x7fELF" + strings.Repeat("\x00", 100)}, ""},
+		"a binary":                        {files{"package.json": needsPad, "server": binary}, ""},
+		"a script with a tool":            {files{"package.json": needsPad, "start": script, "bin/ffmpeg": binary}, ": pad;"},
+		"its own node":                    {files{"package.json": needsPad, "bin/node": binary}, ": pad;"},
+		"a workspace's member":            {files{"package.json": `{"workspaces": ["./apps/*"]}`, "start": script, "apps/cart/package.json": needsPad}, "of apps/cart/package.json: pad;"},
+		"a member in Yarn's form":         {files{"package.json": `{"workspaces": {"packages": ["lib"]}}`, "lib/package.json": needsPad}, "of lib/package.json: pad;"},
+		"no member":                       {files{"package.json": `{"workspaces": ["apps/*"]}`, "test/package.json": needsPad}, ""},
+		"Django's front end":              {files{"package.json": needsPad, "manage.py": script, "requirements.txt": ""}, ""},
+		"Laravel's front end":             {files{"package.json": needsPad, "artisan": script, "composer.json": "{}"}, ""},
+		"a tool in Python":                {files{"package.json": needsPad, "docs/requirements.txt": ""}, ": pad;"},
 		"no JSON":                         {files{"package.json": "{"}, ""},
 		"a byte order mark":               {files{"package.json": "\ufeff" + needsPad + "\r\n"}, ": pad;"},
 		"a control character":             {files{"package.json": `{"dependencies": {"a\u001b[2J": ""}}`}, "[2J;"},
