@@ -2,8 +2,10 @@ package turns_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -96,6 +98,42 @@ func TestAFailingMessageHoldsOnlyItsPair(t *testing.T) {
 		w.before.Store(nil)
 		pass(2 * time.Minute)
 		w.wantMessages("b", "1", "4", "bad", "2")
+		if r := w.report(); r.Failing != 0 {
+			t.Errorf("afterwards, the report is %+v", r)
+		}
+	})
+}
+
+// refundRefuser is a version of the program that does not know the message "refund".
+type refundRefuser struct{ w *world }
+
+// SendTurn implements [durablekeys.TurnSender].
+func (p refundRefuser) SendTurn(ctx context.Context, run *durablekeys.Run) error {
+	var t turn
+	if json.Unmarshal(run.JSON, &t) != nil || string(t.Body) != `"refund"` {
+		return p.w.runUsual(ctx, run)
+	}
+
+	run.Handles = p.w.handlesOf(run.Key)
+	run.Instance.Store(new("i1"))
+	_, err := run.Accept([]byte(`{"status": 400, "values": {"messages": ["refused"]}}`))
+	return err
+}
+
+func TestARefusedMessageWaitsForTheVersionThatKnowsIt(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.program.Store(new(durablekeys.TurnSender(refundRefuser{w})))
+		w.post("a", send("b", "1", "refund", "2"))
+		pass(3 * time.Minute)
+
+		w.wantMessages("b", "1")
+		if r := w.report(); r.Failing != 1 || !strings.Contains(r.Examples[0].Error, "status 400") {
+			t.Errorf("the report is %+v", r)
+		}
+
+		w.program.Store(nil)
+		pass(10 * time.Minute)
+		w.wantMessages("b", "1", "refund", "2")
 		if r := w.report(); r.Failing != 0 {
 			t.Errorf("afterwards, the report is %+v", r)
 		}

@@ -60,7 +60,7 @@ func (a *app) bank(w http.ResponseWriter, r *http.Request) {
 // handleTurn credits a payment's message, responds to a GET with the balance, and debits a POST.
 func (a *app) handleTurn(t turn) reply {
 	var o order
-	isValid := json.Unmarshal(t.Body, &o) == nil && o.To != "" && o.Amount > 0
+	isValid := json.Unmarshal(t.Body, &o) == nil && o.Amount > 0
 	balance := t.Values.Balance
 
 	switch {
@@ -70,7 +70,7 @@ func (a *app) handleTurn(t turn) reply {
 		return reply{Status: http.StatusBadRequest}
 	case t.Method != http.MethodPost:
 		return reply{Body: statement{t.Values, a.who.Instance, a.who.Node}}
-	case !isValid || o.Amount > balance:
+	case !isValid || o.To == "" || o.Amount > balance:
 		return reply{Status: http.StatusConflict, Body: "cannot pay that"}
 	}
 

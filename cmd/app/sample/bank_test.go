@@ -12,17 +12,17 @@ func TestBankRepliesToTurns(t *testing.T) {
 	const post, refused = `"kind":"request","method":"POST",`, `{"status":409,"body":"cannot pay that"}`
 
 	for turn, want := range map[string]string{
-		`{"kind":"request","method":"GET","values":{}}`:                            `{"body":{"balance":100,"instance":"i1","node":"n1"}}`,
-		`{"kind":"message","body":{"to":"ben","amount":5,"type":"receipt"}}`:       `{"status":400}`,
-		`{"kind":"message","body":"hello"}`:                                        `{"status":400}`,
-		`{` + post + `"body":{"to":"ben","amount":5,"type":"receipt"}}`:            `{"values":{"balance":95},"send":[{"to":"ben","body":{"to":"ben","amount":5}}],`,
-		`{"kind":"message","body":{"to":"ben","amount":5},"values":{"balance":0}}`: `{"values":{"balance":5}}`,
-		`{` + post + `"body":{"to":"ben","amount":5}}`:                             `{"values":{"balance":95},"send":[{"to":"ben","body":{"to":"ben","amount":5}}],`,
-		`{` + post + `"body":{"to":"ben","amount":101}}`:                           refused,
-		`{` + post + `"body":{"to":"ben","amount":-1}}`:                            refused,
-		`{` + post + `"body":{"amount":1}}`:                                        refused,
-		`{` + post + `"body":[]}`:                                                  refused,
-		`{"to":"ben","amount":5}`:                                                  "the bank needs turns",
+		`{"kind":"request","method":"GET","values":{}}`:                      `{"body":{"balance":100,"instance":"i1","node":"n1"}}`,
+		`{"kind":"message","body":{"to":"ben","amount":5,"type":"receipt"}}`: `{"status":400}`,
+		`{"kind":"message","body":"hello"}`:                                  `{"status":400}`,
+		`{` + post + `"body":{"to":"ben","amount":5,"type":"receipt"}}`:      `{"values":{"balance":95},"send":[{"to":"ben","body":{"to":"ben","amount":5}}],`,
+		`{"kind":"message","body":{"amount":5},"values":{"balance":0}}`:      `{"values":{"balance":5}}`,
+		`{` + post + `"body":{"to":"ben","amount":5}}`:                       `{"values":{"balance":95},"send":[{"to":"ben","body":{"to":"ben","amount":5}}],`,
+		`{` + post + `"body":{"to":"ben","amount":101}}`:                     refused,
+		`{` + post + `"body":{"to":"ben","amount":-1}}`:                      refused,
+		`{` + post + `"body":{"amount":1}}`:                                  refused,
+		`{` + post + `"body":[]}`:                                            refused,
+		`{"to":"ben","amount":5}`:                                            "the bank needs turns",
 	} {
 		resp, err := http.Post(r.url, "application/json", strings.NewReader(turn))
 		if err != nil {

@@ -59,6 +59,9 @@ func TestProgramsWithTurns(t *testing.T) {
 			t.Run("responds to no GET but its health check", func(t *testing.T) { respondsOnlyToItsCheck(t, url) })
 			t.Run("sends a length", func(t *testing.T) { sendsALength(t, url) })
 			t.Run("refuses an unknown message", func(t *testing.T) { refusesUnknownMessages(t, url) })
+			if strings.HasPrefix(name, "bank") {
+				t.Run("credits a payment", func(t *testing.T) { acceptsMessage(t, url, `{"to": "anna", "amount": 5}`, "balance", 105) })
+			}
 			t.Run("accepts half an emoji", func(t *testing.T) { acceptsHalfAnEmoji(t, url) })
 			t.Run("responds to a number of 5000 digits", func(t *testing.T) { postTurn(t, url, `"tea"`, strings.Repeat("9", 5000)) })
 			if name != "bank in Go" { // which has only integers
@@ -68,13 +71,17 @@ func TestProgramsWithTurns(t *testing.T) {
 	}
 }
 
-func TestTheCheckoutRefusesUnknownMessages(t *testing.T) {
+func TestTheCheckoutRefusesOnlyUnknownMessages(t *testing.T) {
 	tier.Require(t, tier.CI)
 	for path, tool := range map[string]string{
 		"python/checkout.py": "python3", "python/billing.py": "python3", "node/checkout.mjs": "node", "node/billing.mjs": "node",
 	} {
 		t.Run(path, func(t *testing.T) {
-			refusesUnknownMessages(t, start(t, example("checkout/"+path, tool)(t), "127.0.0.1"))
+			url := start(t, example("checkout/"+path, tool)(t), "127.0.0.1")
+			refusesUnknownMessages(t, url)
+			if strings.Contains(path, "billing") {
+				acceptsMessage(t, url, `{"customer": "anna", "total": 5}`, "total", 5)
+			}
 		})
 	}
 }
@@ -163,10 +170,25 @@ func acceptsHalfAnEmoji(t *testing.T, url string) {
 	}
 }
 
+const messageTurn = `{"kind": "message", "key": "anna", "id": "1", "method": "", "from": "ben", "fromGroup": "checkout", "values": {}, "body": %s}`
+
+// acceptsMessage checks a value that a message stores. A deploy meets the messages of earlier versions, so their bodies must stay valid.
+func acceptsMessage(t *testing.T, url, body, name string, want float64) {
+	t.Helper()
+	_, text := send(t, http.MethodPost, url, fmt.Sprintf(messageTurn, body))
+
+	var reply struct {
+		Status int
+		Values map[string]any
+	}
+	if err := json.Unmarshal([]byte(text), &reply); err != nil || reply.Status != 0 || reply.Values[name] != want {
+		t.Errorf("the message %s gets the reply %s", body, text)
+	}
+}
+
 func refusesUnknownMessages(t *testing.T, url string) {
-	const turn = `{"kind": "message", "key": "anna", "id": "1", "method": "", "from": "ben", "fromGroup": "checkout", "values": {}, "body": %s}`
 	for _, body := range []string{`{"type": "receipt", "to": "anna", "amount": 5, "total": 5, "name": "tea"}`, `"hello"`, `[1]`, `null`} {
-		_, text := send(t, http.MethodPost, url, fmt.Sprintf(turn, body))
+		_, text := send(t, http.MethodPost, url, fmt.Sprintf(messageTurn, body))
 
 		var reply map[string]any
 		err := json.Unmarshal([]byte(text), &reply)

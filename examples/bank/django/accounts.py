@@ -13,7 +13,8 @@ from django.views.decorators.http import require_POST
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
     balance = turn["values"].get("balance", 100)
     order = turn["body"] if isinstance(turn["body"], dict) else {}
-    if turn["kind"] == "message" and order.get("type") == "credit":  # no client can send one
+    is_payment = type(order.get("amount")) is int and "type" not in order
+    if turn["kind"] == "message" and is_payment:  # from another account; no client can send one
         return {"values": {"balance": balance + order["amount"]}}
     if turn["kind"] != "request":  # an unknown message waits for a version that knows it
         return {"status": 400}
@@ -22,7 +23,7 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
     if type(order.get("amount")) is not int or not 0 < order["amount"] <= balance:
         return {"status": 409, "body": "cannot pay that"}
     return {"values": {"balance": balance - order["amount"]},
-            "send": [{"to": order.get("to"), "body": {"type": "credit", "amount": order["amount"]}}]}
+            "send": [{"to": order.get("to"), "body": {"amount": order["amount"]}}]}
 
 
 def turns(request: HttpRequest) -> HttpResponse:

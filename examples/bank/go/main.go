@@ -27,7 +27,7 @@ type reply struct {
 
 type message struct {
 	To    string  `json:"to"`
-	Body  notice  `json:"body"`
+	Body  order   `json:"body"`
 	Delay float64 `json:"delay"`
 }
 
@@ -37,12 +37,6 @@ type account struct {
 
 type order struct {
 	To     string `json:"to"`
-	Amount int    `json:"amount"`
-}
-
-// notice is the body of a message.
-type notice struct {
-	Type   string `json:"type"`
 	Amount int    `json:"amount"`
 }
 
@@ -60,17 +54,21 @@ func handle(t turn) reply {
 	case err != nil || o.Amount <= 0 || o.Amount > balance:
 		return reply{Status: http.StatusConflict, Body: "cannot pay that"}
 	default:
-		return reply{Values: &account{balance - o.Amount}, Send: []message{{To: o.To, Body: notice{"credit", o.Amount}}}}
+		return reply{Values: &account{balance - o.Amount}, Send: []message{{To: o.To, Body: o}}}
 	}
 }
 
 // receive handles a message from another account. No client can send one.
 func receive(t turn) reply {
-	var n notice
-	if t.Kind != "message" || json.Unmarshal(t.Body, &n) != nil || n.Type != "credit" {
+	var m struct {
+		Type   string // a payment has none
+		Amount int
+	}
+	isPayment := json.Unmarshal(t.Body, &m) == nil && m.Type == "" && m.Amount > 0
+	if t.Kind != "message" || !isPayment {
 		return reply{Status: http.StatusBadRequest} // an unknown message waits for a version that knows it
 	}
-	return reply{Values: &account{t.Values.Balance + n.Amount}}
+	return reply{Values: &account{t.Values.Balance + m.Amount}}
 }
 
 func serveTurn(w http.ResponseWriter, r *http.Request) {

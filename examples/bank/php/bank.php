@@ -7,7 +7,8 @@ function handle(array $turn): array
     $order = $turn['body'];
     $amount = $order['amount'] ?? null;
 
-    if ($turn['kind'] === 'message' && ($order['type'] ?? null) === 'credit') { // no client can send one
+    $isPayment = is_int($amount) && !isset($order['type']);
+    if ($turn['kind'] === 'message' && $isPayment) { // from another account; no client can send one
         return ['values' => ['balance' => $balance + $amount]];
     }
     if ($turn['kind'] !== 'request') { // an unknown message waits for a version that knows it
@@ -21,7 +22,7 @@ function handle(array $turn): array
     }
     return [
         'values' => ['balance' => $balance - $amount],
-        'send' => [['to' => $order['to'] ?? null, 'body' => ['type' => 'credit', 'amount' => $amount]]],
+        'send' => [['to' => $order['to'] ?? null, 'body' => ['amount' => $amount]]],
     ];
 }
 

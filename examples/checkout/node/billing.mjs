@@ -7,7 +7,8 @@ function handle({ kind, from, fromGroup, body, values: { count = 0, total = 0 } 
   if (kind === 'request') { // clients can only read
     return { body: { invoices: count, total } }
   }
-  if (fromGroup !== 'checkout' || body?.type !== 'invoice') {
+  const isInvoice = Number.isInteger(body?.total) && !('type' in body)
+  if (fromGroup !== 'checkout' || !isInvoice) {
     return { status: 400 } // an unknown message waits for a version that knows it
   }
 

@@ -13,7 +13,7 @@ async function handle({ kind, key, id, method, body: order, values, result }) {
   }
   if (kind === 'result') { // exactly one for each task, with the task's body
     const state = result ?? 'uncertain' // a failed task may have charged
-    const invoice = { group: 'billing', to: order.customer, body: { type: 'invoice', total: order.total } }
+    const invoice = { group: 'billing', to: order.customer, body: { total: order.total } }
     return {
       values: { state, client: null },
       send: state === 'paid' ? [invoice] : [],

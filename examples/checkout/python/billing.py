@@ -10,11 +10,12 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
     if turn["kind"] == "request":  # clients can only read
         return {"body": {"invoices": count, "total": total}}
 
-    is_invoice = isinstance(turn["body"], dict) and turn["body"].get("type") == "invoice"
+    body = turn["body"] if isinstance(turn["body"], dict) else {}
+    is_invoice = type(body.get("total")) is int and "type" not in body
     if turn.get("fromGroup") != "checkout" or not is_invoice:
         return {"status": 400}  # an unknown message waits for a version that knows it
 
-    invoice = {"order": turn["from"], "total": turn["body"]["total"]}
+    invoice = {"order": turn["from"], "total": body["total"]}
     return {"values": {"count": count + 1, "total": total + invoice["total"],
                        f"invoices/{count + 1:08}": invoice}}
 

@@ -18,8 +18,7 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
         return {"result": charge(turn["key"], order["total"], idempotency_key=turn["id"])}
     if kind == "result":  # exactly one for each task, with the task's body
         state = turn["result"] or "uncertain"  # a failed task may have charged
-        invoice = {"group": "billing", "to": order["customer"],
-                   "body": {"type": "invoice", "total": order["total"]}}
+        invoice = {"group": "billing", "to": order["customer"], "body": {"total": order["total"]}}
         return {"values": {"state": state, "client": None},
                 "send": [invoice] if state == "paid" else [],
                 "respond": [{"to": turn["values"]["client"], "body": state}]}
