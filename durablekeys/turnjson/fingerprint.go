@@ -30,16 +30,18 @@ func (r *Request) FormFingerprint() string { return r.hashForm(r.identity()) }
 // IdentityFingerprint is [Request.FormFingerprint], or else [Request.Fingerprint], with only the named cookies and the cookie
 // of the proxy's session, if that is not "". It covers the names, so that no hash of one list matches a hash of another.
 //
-// It returns "" unless one of the named cookies has a value: otherwise a mistyped name would make all clients alike. The
-// session's cookie is not enough, because it may outlive a login.
+// It returns "" unless each named cookie has a value: otherwise a mistyped name would make clients alike that share the
+// other cookies. The session's cookie is not enough, because it may outlive a login.
 func (r *Request) IdentityFingerprint(names []string, session string) string {
 	if len(names) == 0 {
 		return ""
 	}
 
 	named := r.cookiesNamed(names)
-	if !slices.ContainsFunc(named, hasValue) {
-		return ""
+	for _, name := range names {
+		if !slices.ContainsFunc(named, func(c field) bool { return c.name == name && hasValue(c) }) {
+			return ""
+		}
 	}
 
 	cookies := append(named, r.cookiesNamed([]string{session})...)

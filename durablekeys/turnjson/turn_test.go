@@ -161,8 +161,8 @@ func TestFingerprintsAreStable(t *testing.T) {
 		t.Errorf("the fingerprints are %s", got)
 	}
 
-	r = mustRequest(t, "POST /a", "1", "Authorization: x", "Cookie: _ga=2; paceline=s; sid=a")
-	want := sha256.Sum256([]byte("\ncookies\nsid;tenant\nsid=a\npaceline=s\n\nPOST /a\nauthorization:x\n\n1"))
+	r = mustRequest(t, "POST /a", "1", "Authorization: x", "Cookie: _ga=2; tenant=1; paceline=s; sid=a")
+	want := sha256.Sum256([]byte("\ncookies\nsid;tenant\nsid=a\ntenant=1\npaceline=s\n\nPOST /a\nauthorization:x\n\n1"))
 	if got := r.IdentityFingerprint([]string{"tenant", "sid"}, "paceline"); got != string(want[:16]) {
 		t.Errorf("the identity fingerprint is %x", got)
 	}
