@@ -55,7 +55,7 @@ func (tx *Tx) dateRolloutEnd(r *Rollout, to RolloutState) {
 	switch to {
 	case RolloutSucceeded:
 		tx.dateArtifacts(tx.State, r.From, r.To)
-	case RolloutFailed:
+	case RolloutFailed, RolloutRolledBack:
 		tx.dateArtifacts(tx.State, r.To, r.From)
 	}
 }

@@ -80,6 +80,13 @@ func TestAnArtifactIsDatedAfterTheOneThatItReplaces(t *testing.T) {
 			d.begin("other", "b")
 			d.end("web", fsm.RolloutSucceeded)
 		},
+		"another group dates the version that is rolled back": func(d *dating) {
+			d.begin("web", "b")
+			d.end("web", fsm.RolloutRollingBack)
+			d.now = d.now.Add(time.Minute)
+			d.begin("other", "b")
+			d.end("web", fsm.RolloutRolledBack)
+		},
 		"a restore": func(d *dating) {
 			backup := d.State()
 			d.deploy("web", "b")
