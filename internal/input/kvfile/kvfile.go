@@ -120,10 +120,13 @@ func (r *Reader) entry(o *object) (Entry, error) {
 
 	// An export omits an empty value, but has a revision.
 	isExported := r.isInExport || o.has[fieldRevision]
+	hasValue := o.has[fieldValue] || o.has[fieldBase64]
 	switch {
 	case len(key) == 0:
 		return Entry{}, fail("the object has no key", example)
-	case !o.has[fieldValue] && !o.has[fieldBase64] && !isExported:
+	case !hasValue && (o.isNull[fieldValue] || o.isNull[fieldBase64]):
+		return Entry{}, fail(`"value" is null`, `write "value":"" for an empty one`)
+	case !hasValue && !isExported:
 		return Entry{}, fail("the object has no value", `write "value":"" for an empty one`)
 	case o.has[fieldKeys]:
 		return Entry{}, fail(`"keys" belongs to the end mark of an export`, "remove it")
@@ -134,7 +137,7 @@ func (r *Reader) entry(o *object) (Entry, error) {
 	}
 
 	e := Entry{Key: string(key), Value: value, Line: r.scanner.start}
-	if o.has[fieldExpiresAt] && !o.hasNullExpiry {
+	if o.has[fieldExpiresAt] {
 		var isTime bool
 		if e.ExpiresAt, isTime = units.ParseTime(o.text[fieldExpiresAt]); !isTime {
 			return Entry{}, fail(`"expiresAt" is not a time with a zone`, timeRemedy)
@@ -186,9 +189,9 @@ const example = `write one object per line, such as {"key":"a","value":"text"}`
 
 // object is the fields of one JSON object.
 type object struct {
-	hasNullExpiry bool // the key does not expire
-	has           [fieldCount]bool
-	text          [fieldCount]string
+	has    [fieldCount]bool
+	isNull [fieldCount]bool // such a field counts as absent
+	text   [fieldCount]string
 }
 
 // fieldOf ignores case, as releases did. It returns -1 for an unknown name.

@@ -32,6 +32,8 @@ func read(in io.Reader) (string, error) {
 }
 
 var valid = map[string]string{
+	`{"key":"a","keyBase64":null,"value":"x","base64":null}`:          "a=x;",
+	`{"key":null,"keyBase64":"/w==","value":null,"base64":"eA=="}`:    "\xff=x;",
 	`{"key":"}","value":"{}` + "\ufeff" + `}"}`:                       "}={}\ufeff};",
 	`{"key":"a","value":"1","expiresAt":"2040-01-02 03:04:05+01:00"}`: "a=1;",
 	`{"key":"a","value":""}{"Key":"b","VALUE":"2"}`:                   "a=;b=2;",
@@ -48,6 +50,9 @@ var invalid = map[string]string{
 	`{"key":"k","text":"x"}`:                            `unknown field "text"`,
 	`{"key":"k","value":"x","ttl":30}`:                  `unknown field "ttl"`,
 	`{"key":"k","value":null}`:                          `"value" is null`,
+	`{"key":"k","base64":null,"revision":7}`:            `"value" is null`,
+	`{"key":"k","value":null,"value":"x"}`:              `the field "value" appears twice`,
+	`{"key":null,"value":"x"}`:                          "the object has no key",
 	`{"key":"k"}`:                                       "the object has no value",
 	`{"value":"x"}`:                                     "the object has no key",
 	`{"key":"k","value":"x","Value":"y"}`:               `the field "Value" appears twice`,

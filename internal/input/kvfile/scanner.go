@@ -73,7 +73,7 @@ func (s *scanner) field(o *object, name string) error {
 		return s.fail(fmt.Sprintf("unknown field %q", name), consulRemedy)
 	case field < 0:
 		return s.fail(fmt.Sprintf("unknown field %.40q", name), `use "key", "value" (or "base64"), and "expiresAt" for a key that expires`)
-	case o.has[field]:
+	case o.has[field] || o.isNull[field]:
 		return s.fail(fmt.Sprintf("the field %q appears twice", name), "remove one")
 	}
 
@@ -81,14 +81,14 @@ func (s *scanner) field(o *object, name string) error {
 	if err != nil {
 		return err
 	}
+	if value.Kind() == 'n' {
+		o.isNull[field] = true
+		return nil
+	}
 	o.has[field] = true
 	o.text[field] = value.String()
 
 	switch kind := value.Kind(); {
-	case kind == 'n' && field == fieldExpiresAt:
-		o.hasNullExpiry = true
-	case kind == 'n':
-		return s.fail(fmt.Sprintf("%q is null", name), `write "" for an empty value, and leave out other fields that have none`)
 	case field >= fieldRevision:
 		if _, err := strconv.ParseUint(o.text[field], 10, 64); err != nil || kind != '0' {
 			return s.fail(fmt.Sprintf("%q is not a whole number", fieldNames[field]), "remove it")
