@@ -80,7 +80,7 @@ type Observation struct {
 	Idle int `json:"idle,omitempty"`
 	// DeliveryTimeouts is true if an alarm or a message has timed out within the last minute.
 	DeliveryTimeouts bool `json:"deliveryTimeouts,omitempty"`
-	// Limited is the requests per second that a rate limit or a client's connection limit refused. They are no load.
+	// Limited is the requests per second that the service's limits would refuse at any size. They are no load.
 	Limited float64 `json:"limited,omitempty"`
 }
 

@@ -13,7 +13,7 @@ import (
 
 func TestLimitedRequestsAreNamedButNoLoad(t *testing.T) {
 	for level, want := range map[int]string{
-		fsm.LevelDefaults:     "the service's limits refuse 58 requests/s, and more instances would not raise them",
+		fsm.LevelDefaults:     "58 requests/s exceed a rate limit or a connection limit; to serve them, raise service.limits",
 		fsm.LevelDefaults - 1: "", // earlier releases cannot read the figure
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -29,8 +29,13 @@ func (c *conn) passThrough() {
 		t.events.denied[deniedAddress].Add(1)
 		return
 	}
-	if !c.quota.takeClient(t, c.peer, began) || !c.quota.takeService(t) {
+	if !c.quota.takeClient(t, c.peer, began) {
 		t.events.denied[deniedConnections].Add(1)
+		return
+	}
+	if !c.quota.takeService(t) {
+		t.events.denied[deniedConnections].Add(1)
+		t.limited.Add(1) // clients hold their connections, however many instances there are
 		return
 	}
 	t.arrivals.Add(1)

@@ -84,7 +84,7 @@ func (c *party) admit(pl *plan, to downstream, w *work, quota *connQuota) *probl
 		}
 	}
 
-	t.arrivals.Add(1) // from here on, only overload refuses a request
+	t.arrivals.Add(1) // replyError retracts it if the request turns out to be invalid
 	if !claim.Take(requestCost(req)) {
 		return t.deny(deniedOther, overloaded())
 	}
@@ -154,6 +154,7 @@ func (t *target) checkLimits(quota *connQuota, client netip.Addr, req *http1.Req
 	}
 
 	if !quota.takeService(t) {
+		t.arrivals.Add(1) // slow instances fill this limit
 		return t.denyConnection()
 	}
 	if wait, ok := t.takeServiceRate(now); !ok {
@@ -241,7 +242,7 @@ func (q *connQuota) takeClient(t *target, client netip.Addr, now time.Duration) 
 }
 
 // takeService makes the connection count towards the service, after [connQuota.takeClient]. It reports whether the service's
-// limit allows that. A refusal counts as an arrival, because slow instances fill that limit.
+// limit allows that.
 func (q *connQuota) takeService(t *target) bool {
 	if q.isCounted {
 		return true
@@ -250,7 +251,6 @@ func (q *connQuota) takeService(t *target) bool {
 	q.isCounted = true
 	if n, limit := t.conns.Add(1), t.spec.Limits.MaxConnections; limit > 0 && n > int64(limit) {
 		q.give()
-		t.arrivals.Add(1)
 		return false
 	}
 	return true

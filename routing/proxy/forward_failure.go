@@ -30,6 +30,7 @@ func (w *work) decline(to downstream, a *problem.Response) bool {
 // send another request.
 func (x *exchange) replyError(a problem.Response) bool {
 	x.t.events.failed[a.Cause].Add(1)
+	x.countOwnResponse(a.Status)
 	a.Page, a.Headers = x.t.spec.ErrorPage, x.t.headers
 	x.status, x.reason = a.Status, a.Message
 	x.latency = x.now() - x.began

@@ -74,6 +74,19 @@ func (x *exchange) record() {
 	x.log()
 }
 
+// countOwnResponse keeps the proxy's own refusal of an admitted request out of the instances' throughput. Unless a full queue
+// is the reason, the request is no load either, because no instance would have got it.
+func (x *exchange) countOwnResponse(status int) {
+	if status >= http.StatusInternalServerError {
+		return
+	}
+
+	x.t.events.ownResponses.Add(1)
+	if status != http.StatusTooManyRequests {
+		x.w.visit.t.arrivals.Retract()
+	}
+}
+
 // log records a request that was admitted.
 func (x *exchange) log() {
 	isSampled := x.p.samples(x.status >= 500 || x.err != nil)

@@ -23,8 +23,8 @@ func (p *Proxy) Demand(window time.Duration, visit func(group string, arriving, 
 	return true
 }
 
-// Limited calls visit for each service with the requests a second, over about a window, that a rate limit or a client's
-// connection limit has refused. [Proxy.Demand] leaves them out, because more instances would admit none of them.
+// Limited calls visit for each service with the requests a second, over about a window, that a rate limit, a client's
+// connection limit or, for TCP, the service's has refused. [Proxy.Demand] leaves them out, because more instances would admit none of them.
 func (p *Proxy) Limited(window time.Duration, visit func(group string, perSecond float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()

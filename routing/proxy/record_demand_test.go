@@ -10,6 +10,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/routing/sampler"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 func TestARequestArrivesOnce(t *testing.T) {
@@ -86,8 +88,60 @@ func TestOnlyRequestsThatInstancesCouldServeAreLoad(t *testing.T) {
 	}
 }
 
-func TestOnlyATCPClientsOwnLimitIsNoLoad(t *testing.T) {
-	for limits, limited := range map[fsm.ServiceLimits]uint64{{MaxConnections: 1}: 0, {MaxConnectionsPerClient: 1}: 1} {
+func TestAnInvalidRequestIsNoLoadAfterItsAdmission(t *testing.T) {
+	for name, k := range map[string]struct {
+		request string
+		refusal fsm.Kind
+		status  int
+		arrived uint64
+	}{
+		"no shard key": {get, fsm.Invalid, 400, 0},
+		"too large":    {postTo("/lots/a", "1"), fsm.TooLarge, 413, 0},
+		"a reused key": {postTo("/lots/a", "1"), fsm.KeyReused, 422, 0},
+		"a full queue": {postTo("/lots/a", "1"), fsm.Exhausted, 429, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newTurnFleet(t, fsm.Service{}, echoesTurn)
+			f.takeWith(func(_, _ []byte) ([]byte, error) { return nil, fsm.Errorf(k.refusal, "", "", "why") })
+			f.sync()
+			f.p.Sample("n1", func(string, string, string, float64) {})
+
+			if r := f.ask(k.request); r.StatusCode != k.status {
+				t.Fatalf("got %d %q", r.StatusCode, r.body)
+			}
+			f.wantLoad(t, k.arrived, 0)
+			f.wantOutcomes(t, false, false)
+		})
+	}
+}
+
+func TestTheSamplerReportsLimitedRequests(t *testing.T) {
+	f := newFleet(t, fsm.Service{Limits: fsm.ServiceLimits{RequestsPerSecondPerClient: 2}})
+	f.handler("i1", echo)
+	f.sync()
+
+	s := sampler.New(sampler.Config{Node: "n1", State: f.State, Interval: time.Hour, Proxy: f.p, HasShared: true})
+	reports := func(metric string) bool {
+		return slices.ContainsFunc(s.Since(time.Time{}), func(m scaling.MetricSample) bool {
+			return m.Group == "web" && m.Instance == scaling.FromProxy && m.Metric == metric && m.Value > 0
+		})
+	}
+
+	f.ask(get)
+	if !reports("requests") || reports(scaling.MetricLimited) {
+		t.Errorf("within the limit, the samples are %+v", s.Since(time.Time{}))
+	}
+
+	for range 30 {
+		f.ask(get)
+	}
+	if !reports(scaling.MetricLimited) {
+		t.Errorf("above the limit, the samples are %+v", s.Since(time.Time{}))
+	}
+}
+
+func TestATCPConnectionAboveALimitIsNoLoad(t *testing.T) {
+	for _, limits := range []fsm.ServiceLimits{{MaxConnections: 1}, {MaxConnectionsPerClient: 1}} {
 		port, front := tcpPort(t)
 		f := newFleet(t, fsm.Service{Listeners: []fsm.Listener{{Port: port, Protocol: fsm.ProtocolTCP}}, Limits: limits})
 		f.script("i1", func(c *rawConn) {
@@ -98,7 +152,7 @@ func TestOnlyATCPClientsOwnLimitIsNoLoad(t *testing.T) {
 		first := dial(t, front)
 		first.expect("hello")
 		dial(t, front).ended()
-		f.wantLoad(t, 2-limited, limited)
+		f.wantLoad(t, 1, 1)
 		first.Close()
 	}
 }

@@ -55,7 +55,7 @@ func (s *service) outcomeRates(now, window time.Duration) (completed, timedOut f
 
 	timedOut = float64(to.timedOut - from.timedOut)
 	abandoned := float64(to.abandoned - from.abandoned)
-	if abandoned >= abandonedShare*float64(to.arrived-from.arrived) {
+	if abandoned >= abandonedShare*float64(to.arrived-min(from.arrived, to.arrived)) {
 		timedOut += abandoned
 	}
 

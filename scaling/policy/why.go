@@ -25,7 +25,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 	}
 	why.Learned, why.Overload = d.learned(), d.overloadText()
 	if isCurrent := len(b.Policies) > 0 && now.Sub(e.At) <= maxAge; isCurrent && e.Limited > 0 {
-		why.NotCounted = "the service's limits refuse " + amount("requests", rounded(e.Limited)) + ", and more instances would not raise them"
+		why.NotCounted = amount("requests", rounded(e.Limited)) + " exceed a rate limit or a connection limit; to serve them, raise service.limits"
 	}
 
 	if b.Suspension("", now) != nil {

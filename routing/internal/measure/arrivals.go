@@ -9,7 +9,7 @@ import (
 // Arrivals counts requests and TCP connections as they come for a service, and computes their rates.
 type Arrivals struct {
 	count atomic.Uint64
-	// marks are earlier counts, oldest first; never empty. The caller serializes all methods but Add and Total.
+	// marks are earlier counts, oldest first; never empty. The caller serializes all methods but Add, Retract and Total.
 	marks []arrivalMark
 	// polled is the count at the last look for a burst.
 	polled arrivalMark
@@ -25,6 +25,12 @@ const MaxMarks = 32
 
 // Add counts n arrivals.
 func (a *Arrivals) Add(n uint64) { a.count.Add(n) }
+
+// Retract undoes the count of one arrival.
+func (a *Arrivals) Retract() { a.count.Add(^uint64(0)) }
+
+// arrivedUntil returns the arrivals between a mark and a later count, which retractions may have lowered.
+func (m arrivalMark) arrivedUntil(count uint64) float64 { return float64(count - min(m.count, count)) }
 
 // Total returns the number of all arrivals.
 func (a *Arrivals) Total() uint64 { return a.count.Load() }
@@ -46,7 +52,7 @@ func (a *Arrivals) Rate(now, window time.Duration) float64 {
 		}
 	}
 	// One request in a service's first millisecond is not a thousand a second.
-	return float64(a.count.Load()-from.count) / max(now-from.at, min(window/2, time.Second)).Seconds()
+	return from.arrivedUntil(a.count.Load()) / max(now-from.at, min(window/2, time.Second)).Seconds()
 }
 
 // burstSpan is the time over which [Arrivals.LatestRate] counts arrivals.
@@ -65,5 +71,5 @@ func (a *Arrivals) LatestRate(now time.Duration) float64 {
 	if age > 2*burstSpan {
 		return a.Rate(now, burstSpan)
 	}
-	return float64(count-last.count) / age.Seconds()
+	return last.arrivedUntil(count) / age.Seconds()
 }

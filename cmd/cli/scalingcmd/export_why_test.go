@@ -1,0 +1,4 @@
+package scalingcmd
+
+// ShowWhy prints the output of `group why`.
+var ShowWhy = showWhy
