@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 )
 
@@ -110,11 +111,21 @@ func (s *State) isSameProgram(a, b Release) bool {
 	}
 
 	first, otherFirst := valueOr(t.RunFirst, RunSpec{}), valueOr(o.RunFirst, RunSpec{})
-	hasSameFiles := t.Driver == o.Driver && t.Image == o.Image && t.Artifact == o.Artifact
+	hasSameFiles := t.Driver == o.Driver && t.Image == o.Image && t.Artifact == o.Artifact && slices.Equal(t.mountedCode(), o.mountedCode())
 	hasSameEntrypoint := slices.Equal(valueOr(t.Container, Container{}).Entrypoint, valueOr(o.Container, Container{}).Entrypoint)
 	hasSameCommand := t.Command == o.Command && slices.Equal(t.Args, o.Args) // Compose's command is stored in Args
 	hasSameRunFirst := first.OwnCommand == otherFirst.OwnCommand && slices.Equal(first.Command, otherFirst.Command) && slices.Equal(first.Args, otherFirst.Args)
 	return hasSameFiles && hasSameEntrypoint && hasSameCommand && hasSameRunFirst
+}
+
+// configExtensions mark a mounted file as a setting. Its place in the command cannot, because a script and a configuration
+// file are both arguments. Apply depends on the list, so a change needs a feature level.
+var configExtensions = []string{".cfg", ".cnf", ".conf", ".config", ".crt", ".env", ".ini", ".json", ".key", ".pem", ".properties", ".toml", ".xml", ".yaml", ".yml"}
+
+// mountedCode returns the mounts that may be part of the program, which are all but single configuration files.
+func (t *Template) mountedCode() []FileMount {
+	isConfig := func(m FileMount) bool { return m.File != "" && slices.Contains(configExtensions, path.Ext(m.Path)) }
+	return slices.DeleteFunc(slices.Clone(t.Files), isConfig)
 }
 
 // ReportVolumeLaunch records that a node is about to start an instance or a run on its volumes. It is refused if the

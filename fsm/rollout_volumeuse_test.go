@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -70,6 +71,28 @@ func TestOnlyAnotherProgramKeepsTheOldOneOffItsFiles(t *testing.T) {
 			c, next := newVolumeCluster(t), dbTemplate("1", dataMount)
 			k.change(&next.Template)
 			c.must(next, dbGroup())
+			c.stop("first", "n1")
+			c.failOnVolumes("second")
+			c.must(checkedWrites("second", true, ""))
+			c.wantOldVersion(k.why)
+		})
+	}
+}
+
+func TestMountedCodeIsPartOfTheProgram(t *testing.T) {
+	const written = "db v2 has written to the volume"
+	digest := fsm.DigestPrefix + strings.Repeat("a", 64)
+	for _, k := range []struct{ path, file, why string }{
+		{"/app", "", written},
+		{"/app.json", "", written},
+		{"/app/main.py", "main.py", written},
+		{"/bin/server", "server", written},
+		{"/etc/redis.conf", "redis.conf", ""},
+	} {
+		t.Run(k.path, func(t *testing.T) {
+			c, next := newVolumeCluster(t), dbTemplate("1", dataMount)
+			next.Template.Files = []fsm.FileMount{{Path: k.path, Artifact: digest, File: k.file}}
+			c.must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}}, next, dbGroup())
 			c.stop("first", "n1")
 			c.failOnVolumes("second")
 			c.must(checkedWrites("second", true, ""))
