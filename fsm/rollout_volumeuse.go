@@ -60,7 +60,7 @@ func (s *State) volumeUseObstacle(group string, to Release) string {
 
 	switch use := r.VolumeUse; {
 	case use.Writes == WritesFound:
-		return fmt.Sprintf("%s has written to the volume, and may have converted its data", use.By)
+		return fmt.Sprintf("the volume's files changed while %s ran, so it may have converted them", use.By)
 	case use.Writes == WritesUnknown:
 		return fmt.Sprintf("%s may have written to the volume, whose files could not be checked: %s", use.By, use.Detail)
 	case use.Launched && !g.Update.RollsBack():

@@ -54,7 +54,7 @@ func (c volumeCluster) wantOldVersion(why string) {
 }
 
 func TestOnlyAnotherProgramKeepsTheOldOneOffItsFiles(t *testing.T) {
-	const written = "db v2 has written to the volume"
+	const written = "files changed while db v2 ran"
 	for name, k := range map[string]struct {
 		change func(*fsm.Template)
 		why    string
@@ -80,7 +80,7 @@ func TestOnlyAnotherProgramKeepsTheOldOneOffItsFiles(t *testing.T) {
 }
 
 func TestMountedCodeIsPartOfTheProgram(t *testing.T) {
-	const written = "db v2 has written to the volume"
+	const written = "files changed while db v2 ran"
 	digest := fsm.DigestPrefix + strings.Repeat("a", 64)
 	for _, k := range []struct{ path, file, why string }{
 		{"/app", "", written},
@@ -102,7 +102,7 @@ func TestMountedCodeIsPartOfTheProgram(t *testing.T) {
 }
 
 func TestTheCheckOfTheFilesDecidesAboutTheOldVersion(t *testing.T) {
-	const unchecked, written = "db v2 may have written to the volume", "db v2 has written to the volume"
+	const unchecked, written = "db v2 may have written to the volume", "files changed while db v2 ran"
 	clean, found := checkedWrites("second", false, ""), checkedWrites("second", true, "")
 	foreign, manual := clean, dbGroup()
 	foreign.Node, manual.Group.Update.AutoRollback = "n2", new(false)

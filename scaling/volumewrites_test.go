@@ -135,7 +135,7 @@ func TestSetLeavesOnlyTheMemberDownWhoseFilesWereWritten(t *testing.T) {
 	w.deploy(exits)
 	w.run(10 * time.Minute)
 	w.wantStopped(db2)
-	w.contains(w.State().LastRollout(db2).Outcome, "has written to the volume")
+	w.contains(w.State().LastRollout(db2).Outcome, "the volume's files changed while")
 	if i := w.instance(db2); i.Version == 1 {
 		t.Errorf("the old version runs on written files: %+v", i)
 	}
