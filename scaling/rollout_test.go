@@ -482,3 +482,23 @@ func TestRolloutRules(t *testing.T) {
 		{Name: "the next launch goes elsewhere", File: "internal/capacity/ledger.go", With: "strikes[n.Name] >= enough", Without: "false"},
 	}, "^TestRollout|Version|Judged")
 }
+
+func TestGroupThatWasStoppedLongAgoStillTriesItsVersion(t *testing.T) {
+	for _, hasService := range []bool{false, true} {
+		w := newWorld(t, 0, fsm.Update{}, func(w *world) { w.hasService = hasService })
+		w.change(func(g *fsm.Group) { g.Desired = 1 })
+		w.run(time.Minute)
+		w.serving(map[int]int{2: 1})
+
+		w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 0, 0 })
+		w.run(time.Minute)
+		w.now = w.now.Add(2 * time.Hour)
+		w.tick()
+		if stopped := w.in(fsm.Stopped); len(stopped) > 0 {
+			t.Fatalf("%d stopped instances are still on record", len(stopped))
+		}
+
+		w.deploy(exits)
+		w.until(fsm.RolloutStalled)
+	}
+}

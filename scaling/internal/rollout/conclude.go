@@ -115,7 +115,7 @@ func expectsNoInstance(g *group.Group) bool {
 		hasCron = true
 	}
 	previous, exists := g.State.Rollouts.Get(fsm.RolloutKey(g.Spec.Name, g.Previous.Rollout))
-	neverRan := exists && previous.Outcome == fsm.NotTried && len(g.Instances) == 0
+	neverRan := exists && previous.Outcome == fsm.NotTried && g.Spec.LastScaledAt.IsZero() // ended instances are forgotten
 	return (hasCron && g.Spec.Service == nil) || neverRan
 }
 
