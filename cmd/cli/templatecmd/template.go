@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -175,8 +176,11 @@ func checkSummary(t *fsm.Template) string {
 	}
 
 	text := strings.TrimSpace(kind + " " + check.Host + check.Path + check.Service)
-	if t.HealthCheck != nil && len(t.HealthCheck.Statuses) > 0 { // not the default
+	switch {
+	case t.HealthCheck != nil && len(t.HealthCheck.Statuses) > 0: // not the default
 		text += ", status " + strings.Join(check.Statuses, ",")
+	case check.Type == fsm.CheckHTTP && check.AcceptsStatus(http.StatusFound): // the default of an older template
+		text += ", status 200-399"
 	}
 	if len(check.Headers) > 0 {
 		text += ", with " + strings.Join(slices.Sorted(maps.Keys(check.Headers)), ",")

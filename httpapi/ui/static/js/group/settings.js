@@ -20,7 +20,7 @@ const MASKED = '\0' // the API's mask where a value cannot be null
 
 /** Fields that have a section of their own, or that the cluster sets. */
 const OMITTED = {
-  template: ['name', 'version', 'environment', 'secrets', 'allowedEnv', 'createdAt', 'revision'],
+  template: ['name', 'version', 'environment', 'secrets', 'allowedEnv', 'rejectsRedirects', 'createdAt', 'revision'],
   group: ['name', 'version', 'rollout', 'completed', 'checkWaived', 'deleting', 'lastScaledAt', 'wokenAt', 'retriedAt', 'secretsAt', 'createdAt', 'updatedAt', 'revision'],
 }
 
