@@ -511,6 +511,7 @@ func (tx *Tx) removeGroup(g *Group) {
 	tx.sessions().Drop(g.Name)
 	tx.forgetGuest(g.Name)
 	tx.rememberSet(g)
+	tx.rememberProject(g)
 	tx.del(&tx.State.Groups, g.Name)
 	tx.dropUnusedVersions(g.Template)
 

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm/frozen"
@@ -12,11 +14,54 @@ const AdoptDataField = "adoptData"
 // maxListedVolumes is how many kept volumes that error names.
 const maxListedVolumes = 3
 
-// keptData is what a deleted group has left, in the words of an error.
+// noProject is the former project of data whose group was in none. No project can have this name.
+const noProject = "-"
+
+// keptData is what a deleted group has left.
 type keptData struct {
+	// parts name the data in the words of an error.
 	parts []string
 	// deletions are the commands that delete the parts.
 	deletions []string
+	// projects are the former projects of the parts.
+	projects []string
+}
+
+// belongsTo reports whether all of the data may be a project's. Data that was left below [LevelDefaults] has no record,
+// so only its group's name speaks for it.
+func (k keptData) belongsTo(project string) bool {
+	isForeign := func(former string) bool { return former != "" && former != project }
+	return !slices.ContainsFunc(k.projects, isForeign)
+}
+
+// rememberProject records the project of a removed group with the data that it leaves.
+func (tx *Tx) rememberProject(g *Group) {
+	if tx.Level() < LevelDefaults {
+		return
+	}
+
+	project := cmp.Or(g.Project, noProject)
+	if k, exists := tx.DurableData(g.Name); exists {
+		tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.FormerProject = project })
+	}
+	if vs, exists := tx.VolumeSets.Get(g.Name); exists {
+		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.FormerProject = project })
+	}
+}
+
+// rememberProjects is rememberProject for the groups of the live state that a restore has removed.
+func (tx *Tx) rememberProjects(live *State) {
+	for name, g := range live.Groups.All() {
+		if !tx.Groups.Has(name) {
+			tx.rememberProject(g)
+		}
+	}
+}
+
+// isComposeService reports whether a group comes from a Compose file, all of whose containers leave $PORT alone.
+func (s *State) isComposeService(g *Group) bool {
+	t, err := s.TemplateAt(g.Template, g.Version)
+	return err == nil && g.Project != "" && t.ContainerOrDefault().NoPortVariable
 }
 
 // keptDataOf lists the data that a new group of a name would get. An empty keyspace counts, because only its stores know
@@ -25,6 +70,7 @@ func (s *State) keptDataOf(group string) (kept keptData) {
 	if k, exists := s.DurableData(group); exists {
 		kept.parts = append(kept.parts, "durable keys and tasks in keyspace "+k.Name)
 		kept.deletions = append(kept.deletions, "paceline keyspace delete "+k.Name)
+		kept.projects = append(kept.projects, k.FormerProject)
 	}
 
 	vs, exists := s.VolumeSets.Get(group)
@@ -37,6 +83,9 @@ func (s *State) keptDataOf(group string) (kept keptData) {
 		if v.MayHaveData() {
 			titles = append(titles, vs.Title(v.Name))
 		}
+	}
+	if len(titles) > 0 {
+		kept.projects = append(kept.projects, vs.FormerProject)
 	}
 
 	for _, title := range titles[:min(len(titles), maxListedVolumes)] {
@@ -58,7 +107,8 @@ func (c PutGroup) checkKeptData(tx *Tx, g *Group) error {
 
 	kept := tx.keptDataOf(g.Name)
 	returnsToSet := g.Set != "" && tx.setOf(g.Name) == g.setName()
-	if len(kept.parts) == 0 || returnsToSet {
+	returnsToProject := tx.isComposeService(g) && kept.belongsTo(g.Project) // as `up` after `down` does in Docker Compose
+	if len(kept.parts) == 0 || returnsToSet || returnsToProject {
 		return nil
 	}
 

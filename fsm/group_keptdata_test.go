@@ -150,3 +150,45 @@ func TestOnlyItsOwnSetAdoptsTheDataOfAMember(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyItsOwnComposeProjectAdoptsData(t *testing.T) {
+	const name = "shop-eu-db"
+	deploy := func(project string, isCompose bool) fsm.Deploy {
+		template := fsm.Template{Name: name, Driver: fsm.DriverDocker, Image: "db", Networking: &fsm.Networking{ContainerPort: 80}}
+		template.Container = &fsm.Container{NoPortVariable: isCompose, User: "70"}
+
+		g := durableGroup(name, true)
+		g.Group.Template, g.Group.Project = name, project
+		return fsm.Deploy{Template: &fsm.PutTemplate{Template: template}, Group: g}
+	}
+
+	for title, k := range map[string]struct {
+		level     int
+		former    string
+		next      fsm.Deploy
+		isRefused bool
+	}{
+		"the same project":      {fsm.LevelDefaults, "shop", deploy("shop", true), false},
+		"another project":       {fsm.LevelDefaults, "shop-eu", deploy("shop", true), true},
+		"no project before":     {fsm.LevelDefaults, "", deploy("shop", true), true},
+		"no project afterwards": {fsm.LevelDefaults, "shop", deploy("", true), true},
+		"not from Compose":      {fsm.LevelDefaults, "shop", deploy("shop", false), true},
+		"no record":             {fsm.LevelDefaults - 1, "shop", deploy("shop", true), false},
+		"no record, no project": {fsm.LevelDefaults - 1, "", deploy("", true), true},
+	} {
+		t.Run(title, func(t *testing.T) {
+			c := newTickingClusterAt(k.level)
+			c.Must(deploy(k.former, true))
+			removeGroup(c, name)
+			if data, _ := c.State().DurableData(name); (data.FormerProject != "") != (k.level == fsm.LevelDefaults) {
+				t.Errorf("level %d has recorded the project %q", k.level, data.FormerProject)
+			}
+
+			c.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+			c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: fsm.DurableDataName(name), QuotaMiB: 1, FormerProject: "shop"}})
+			if got := keptDataError(t, c, k.next); (got != "") != k.isRefused {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}

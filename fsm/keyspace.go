@@ -132,6 +132,9 @@ type Keyspace struct {
 	// Linked are the groups that may send messages to these durable keys, or once could. Their data is backed up, restored
 	// and deleted together with this keyspace. It is ignored in requests.
 	Linked []string `json:"linked,omitempty"`
+	// FormerProject is the project that the group in Durable was in when it was last deleted, or "-" if it was in none. It
+	// is ignored in requests.
+	FormerProject string `json:"formerProject,omitempty"`
 	// Staged is set while a restore or a reshard fills the keyspace under a temporary name. It is ignored in requests.
 	Staged *Staging `json:"staged,omitempty"`
 	// Generation identifies the layout; 0 if no reshard has replaced the first one. It is ignored in requests.
@@ -153,7 +156,7 @@ var keyspaceTable = tableSpec[Keyspace]{
 
 var keyspaceKind = declare(kindSpec[Keyspace]{
 	name: KindKeyspace, path: "/v1/keyspaces/{keyspace}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"id", "durable", "linked", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
+	status:   []string{"id", "durable", "linked", "formerProject", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
 	table:    &keyspaceTable,
 	rows:     func(s *State) *Table[Keyspace] { return &s.Keyspaces },
 	commands: []commandEntry{entry[PutKeyspace](), entry[DeleteKeyspace]()},
@@ -162,6 +165,7 @@ var keyspaceKind = declare(kindSpec[Keyspace]{
 		merge: func(tx *Tx, live *State) {
 			tx.freeShards(live)
 			tx.keepKeyspaces(live)
+			tx.rememberProjects(live) // the volumes have been merged by now
 		},
 		discards: func(live *State) bool {
 			_, hasOwned := find(&live.Keyspaces, (*Keyspace).HasOwners)

@@ -144,6 +144,8 @@ type VolumeSet struct {
 	// FormerSet is the set that the group was in when it was deleted, or when a restore took it out. It ends with the
 	// next version of the group.
 	FormerSet SetName `json:"formerSet,omitzero"`
+	// FormerProject is the project that the group was in when it was last deleted, or "-" if it was in none.
+	FormerProject string `json:"formerProject,omitempty"`
 	// Guests has what is remembered of the groups that mount the shared volumes.
 	Guests []VolumeGuest `json:"guests,omitempty"`
 	// LastGeneration is the highest generation that a move has used.

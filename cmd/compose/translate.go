@@ -55,8 +55,6 @@ type Result struct {
 	Held []string
 	// Remounted are the groups whose mounts in the cluster may come from other local paths than those in the files.
 	Remounted []string
-	// OwnsKeptData is true if any data that deleted groups have left under the names of its services counts as the project's.
-	OwnsKeptData bool
 	// Reviews are the reasons why it may be applied only with the hash of its plan.
 	Reviews []string
 	// Notes name every difference from Docker Compose.
@@ -140,7 +138,6 @@ func translate(p *Project, facts Facts) (*Result, error) {
 	t.findLeftovers()
 	t.applySelection()
 	t.findReviews()
-	t.result.OwnsKeptData = !slices.ContainsFunc(t.services, func(s *service) bool { return !t.mayBeOurs(s.group.Name) })
 	t.result.Notes = t.notes.sorted()
 	return &t.result, nil
 }

@@ -133,7 +133,7 @@ func checkHash(hash string) error {
 // the changes even if the apply's response is lost.
 func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	var meta client.Meta
-	plan, err := f.plan(ctx, c, &req, client.Capture(&meta))
+	plan, err := f.plan(ctx, c, req, client.Capture(&meta))
 	if err != nil {
 		return err
 	}

@@ -80,12 +80,7 @@ func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) 
 
 	probe := p.request
 	probe.ChangeVolumes = true // a deleted group may have left the very volume that is yet to be found
-	plan, err := c.Plan(ctx, probe)
-	if isKeptDataError(err) {
-		probe.AdoptData = true
-		plan, err = c.Plan(ctx, probe)
-	}
-	if err == nil {
+	if plan, err := c.Plan(ctx, probe); err == nil {
 		planned = plan.Items
 	}
 

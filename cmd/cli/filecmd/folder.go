@@ -112,7 +112,7 @@ func (d *Folder) noteEnvFile(out *output.Printer) {
 
 func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags) error {
 	req.Plan = ""
-	plan, err := f.plan(ctx, c, &req)
+	plan, err := f.plan(ctx, c, req)
 	if err != nil {
 		return err
 	}

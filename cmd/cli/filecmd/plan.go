@@ -2,7 +2,6 @@ package filecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -146,24 +145,13 @@ func (f *fileFlags) fleetRequest(ctx context.Context, env *command.Env, c *clien
 	return req, nil
 }
 
-// plan asks a node for the plan of the request, and checks the blank fields of the files against it. If a Compose project
-// finds its own kept data, plan makes the request adopt it.
-func (f *fileFlags) plan(ctx context.Context, c *client.Client, req *client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
-	plan, err := f.redacted(c.Plan(ctx, *req, opts...))
-	if f.isCompose() && f.project.result.OwnsKeptData && isKeptDataError(err) {
-		req.AdoptData = true // only when needed, because a node of an earlier release refuses the field
-		plan, err = f.redacted(c.Plan(ctx, *req, opts...))
-	}
+// plan asks a node for the plan of the request, and checks the blank fields of the files against it.
+func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
+	plan, err := f.redacted(c.Plan(ctx, req, opts...))
 	if err != nil {
 		return nil, err
 	}
 	return plan, f.fleet.checkBlanks(plan)
-}
-
-// isKeptDataError reports whether a group was refused because a deleted one has left data.
-func isKeptDataError(err error) bool {
-	problem, isProblem := errors.AsType[*client.Problem](err)
-	return isProblem && slices.ContainsFunc(problem.Errors, func(e fsm.FieldError) bool { return e.Field == fsm.AdoptDataField })
 }
 
 // redacted passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.
@@ -185,7 +173,7 @@ func PlanCommand(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan, err := f.plan(ctx, c, &req)
+			plan, err := f.plan(ctx, c, req)
 			if err != nil {
 				return f.fleet.locate(cmd, err)
 			}
