@@ -326,6 +326,7 @@ has "$(paceline instance list -o name)" ''`)
 }
 
 // TestDevKeepsKeysOfTheStorageProtocol runs a program that calls its storage, also after a restart of dev and another program.
+// That one deletes the first program's group, so dev must adopt the kept keys.
 func TestDevKeepsKeysOfTheStorageProtocol(t *testing.T) {
 	t.Parallel()
 	full(t)
@@ -348,6 +349,7 @@ end
 
 dev web --data-dir data
 has "$(get /)" 'v0 * 200'
+has "$(paceline group get lots >/dev/null 2>&1 || echo $?)" 4
 end
 
 dev lots --data-dir data
