@@ -32,8 +32,7 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 	return func(yield func(Command) bool) {
 		content := s.fork()
 		content.keep(NewState())
-		// The ID tells whose state it is. No version restores that row.
-		(&Tx{State: content}).put(&content.Clusters, &ClusterInfo{ID: s.ClusterID()})
+		(&Tx{State: content}).put(&content.Clusters, s.restoreSource())
 		content.VolumeSets = s.VolumeSets       // the cluster may not know them
 		(&Tx{State: content}).removeAllOutput() // or the log would have it
 		for _, k := range collect(content.Keyspaces.All()) {
@@ -69,6 +68,16 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 			yield(last)
 		}
 	}
+}
+
+// restoreSource returns the row that tells a restore whose state it is, and since when that cluster has signed
+// session IDs. No version restores the row itself.
+func (s *State) restoreSource() *ClusterInfo {
+	source := &ClusterInfo{ID: s.ClusterID()}
+	if c, exists := s.Clusters.Get(clusterKey); exists && c.FeatureLevel >= LevelDefaults {
+		source.FeatureLevel, source.SignedIDsSince = c.FeatureLevel, c.SignedIDsSince
+	}
+	return source
 }
 
 // errStopped ends a walk over rows that nobody wants any more.
@@ -258,6 +267,7 @@ func (c CommitRestore) replace(tx *Tx) error {
 		tx.put(&tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
 	tx.mergeRestored(&old)
+	tx.restoreSignedIDsSince(r.state)
 	return nil
 }
 

@@ -126,3 +126,22 @@ func (s *State) UnsignedIDsUntil(group string) (time.Time, bool) {
 	}
 	return c.SignedIDsSince, true
 }
+
+// restoreSignedIDsSince keeps the IDs of restored sessions valid. For a state from before signed IDs, the restore is the upgrade.
+func (tx *Tx) restoreSignedIDsSince(staged *State) {
+	live, exists := tx.Clusters.Get(clusterKey)
+	if !exists || live.FeatureLevel < LevelDefaults {
+		return
+	}
+
+	var since time.Time
+	if source, hasSource := staged.Clusters.Get(clusterKey); hasSource && source.FeatureLevel >= LevelDefaults {
+		since = source.SignedIDsSince
+	} else if tx.hasIDSessions() {
+		since = tx.Meta.Time
+	}
+
+	if !since.Equal(live.SignedIDsSince) {
+		tx.edit(&tx.State.Clusters, live, func(row *ClusterInfo) { row.SignedIDsSince = since })
+	}
+}
