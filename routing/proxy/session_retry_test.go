@@ -1,20 +1,27 @@
 package proxy_test
 
 import (
+	"io"
+	"net/http"
+	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// newRetryingSite has the instances b and c, which respond with their names. It retries freely, and ejects nothing.
+// retryFreely makes a service retry without a budget, and eject nothing.
+func retryFreely(s *fsm.Service) {
+	s.Retry = fsm.Retry{Attempts: 3, BudgetPercent: 100}
+	s.Health = fsm.ServiceHealth{ConsecutiveFailures: 1000, MaxEjectedPercent: new(int)}
+}
+
+// newRetryingSite has the instances b and c, which respond with their names.
 func newRetryingSite(t *testing.T, strategy string) *sessionSite {
 	t.Helper()
-	s := newSessionSiteAt(t, fsm.NewestLevel, fsm.Stickiness{Strategy: strategy}, func(s *fsm.Service) {
-		s.Retry = fsm.Retry{Attempts: 3, BudgetPercent: 100}
-		s.Health = fsm.ServiceHealth{ConsecutiveFailures: 1000, MaxEjectedPercent: new(int)}
-	})
+	s := newSessionSiteAt(t, fsm.NewestLevel, fsm.Stickiness{Strategy: strategy}, retryFreely)
 	s.script("b", named("b"))
 	s.script("c", named("c"))
 	return s
@@ -77,6 +84,102 @@ func TestANewSessionBelongsToTheInstanceThatResponded(t *testing.T) {
 			})
 		}
 	}
+}
+
+// getOver is get for a client with its own transport, and returns the whole response.
+func (v *visitor) getOver(t *testing.T, tr *http.Transport) reply {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+v.site.addr, nil)
+	must(t, err)
+	for _, c := range v.cookies {
+		req.AddCookie(c)
+	}
+
+	resp, err := tr.RoundTrip(req)
+	must(t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	r := reply{resp, string(body), err}
+	v.keep(r)
+	return r
+}
+
+// namedHandler is named for a server of net/http.
+func namedHandler(id string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Session", r.Header.Get("Paceline-Session"))
+		w.Header().Set("X-Moved", strconv.Itoa(len(r.Header.Values("Paceline-Session-Moved"))))
+		_, _ = io.WriteString(w, id)
+	}
+}
+
+func TestANewSessionFollowsEveryKindOfRetry(t *testing.T) {
+	http11 := roundTrippers[0]
+	isUnavailable := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
+	hangs := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+
+	for _, c := range []struct {
+		name       string
+		client     roundTripper
+		isH2C      bool
+		tryTimeout time.Duration
+		fail       http.HandlerFunc // nil refuses connections
+	}{
+		{name: "refused connection", client: http11},
+		{name: "try timeout", client: http11, tryTimeout: 2 * time.Second, fail: hangs},
+		{name: "from HTTP2", client: h2c, fail: isUnavailable},
+		{name: "to HTTP2", client: h2c, isH2C: true, fail: isUnavailable},
+	} {
+		for _, strategy := range []string{fsm.StickyTable, fsm.StickyHash} {
+			t.Run(c.name+" "+strategy, func(t *testing.T) {
+				t.Parallel()
+				s := newSessionSiteAt(t, fsm.NewestLevel, fsm.Stickiness{Strategy: strategy}, retryFreely, func(s *fsm.Service) {
+					s.Retry.PerTryTimeout = fsm.Duration(c.tryTimeout)
+					if c.isH2C {
+						s.InstanceProtocol = fsm.InstanceH2C
+					}
+				})
+				start := s.handler
+				if c.isH2C {
+					start = s.h2cHandler
+				}
+				start("b", namedHandler("b"))
+				start("c", namedHandler("c"))
+				if c.fail == nil {
+					s.instance("a", refusing(t))
+				} else {
+					start("a", c.fail)
+				}
+
+				tr := c.client.transport()
+				defer tr.CloseIdleConnections()
+				s.wantRetriedSessionStays(t, tr)
+			})
+		}
+	}
+}
+
+// wantRetriedSessionStays begins sessions until the first request of one is retried, and checks its second request.
+func (s *sessionSite) wantRetriedSessionStays(t *testing.T, tr *http.Transport) {
+	t.Helper()
+	for range 100 {
+		v := s.visitor()
+		first := v.getOver(t, tr)
+		first.want(t, 200, "*")
+		failed := s.p.FailuresAt("web", "a")
+		if failed == 0 {
+			continue
+		}
+
+		second := v.getOver(t, tr)
+		second.want(t, 200, first.body)
+		isSame := second.Header.Get("X-Session") == first.Header.Get("X-Session")
+		if !isSame || second.Header.Get("X-Moved") != "0" || s.p.FailuresAt("web", "a") != failed {
+			t.Errorf("the session of %v continues with %v", first.Header, second.Header)
+		}
+		return
+	}
+	t.Error("no request was retried")
 }
 
 func TestTheClusterRecordsOnlyTheInstanceThatResponded(t *testing.T) {
