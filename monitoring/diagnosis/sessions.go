@@ -34,7 +34,7 @@ func sessionCookieShared(d *diagnosis) {
 
 		if other := firstSharingCookie(g, candidates); other != nil {
 			d.report(name, time.Time{}, "rename one cookie, which ends that group's sessions once: paceline group update "+name+" --session-cookie NAME",
-				"groups %s and %s use the same session cookie: a client of both loses its sessions, or has one ID in both", other.Name, name)
+				"groups %s and %s use the same session cookie: a client of both loses its sessions", other.Name, name)
 		}
 	}
 }

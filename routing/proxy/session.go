@@ -63,6 +63,7 @@ type sessionState struct {
 	isUnchecked     bool // this node could not check the id, and must not vouch for it
 	hasPending      bool // the request has a pending cookie, which its response is to delete
 	hasStickyCookie bool // the request has the cookie NAME.sticky
+	hasOwnCookie    bool // the request's cookie NAME is no ticket, so it is the program's own
 
 	cameFrom process         // that the request's cookie names; zero for none
 	proposed *upstream       // for a new session; nil leaves the choice to the cluster
@@ -107,13 +108,14 @@ func (s *sessionState) openTicket() {
 	}
 
 	t, err := s.k.p.sessionKeys().Open(s.k.t.group, cookie, s.k.p.unix())
+	s.hasOwnCookie = errors.Is(err, session.ErrMalformed) && !s.hasStickyCookie
 	switch {
 	case err == nil:
 		s.accept(&t)
 	case errors.Is(err, session.ErrExpired):
 		s.expired = new(t)
 		s.resume()
-	case errors.Is(err, session.ErrMalformed) && c.isCustom && !s.hasStickyCookie: // the program's own cookie
+	case s.hasOwnCookie && c.isCustom: // expected, and so not counted
 	default:
 		s.k.t.events.badCookies.Add(1)
 	}

@@ -88,14 +88,14 @@ func (s *sessionState) addCookies(resp *http1.Response, own programCookie) {
 		s.addCookie(resp, s.appendValue([]byte(c.pendingName+"=")), min(pendingLife, s.k.t.spec.Stickiness.TTL.Std()))
 	case isReal && s.id == "":
 		s.commitLate()
-		s.addLastingCookie(resp, s.appendValue([]byte(s.ticketName(own)+"=")))
+		s.addTicket(resp, own)
 	case isReal && (s.isNew || !own.isSet): // a renewal must not undo the program's login or logout
 		s.addLastingCookie(resp, s.appendValue([]byte(c.name+"=")))
 		s.addStamp(resp, s.id)
 		own = programCookie{} // the client keeps the last cookie of a name
 	}
 
-	if s.id != "" && session.ValidID(own.value) {
+	if s.id != "" && session.ValidID(own.value) && !s.isEcho(own.value) {
 		s.addStamp(resp, own.value)
 	}
 	if offer == offerReal && s.hasPending { // or it would become the session after a logout
@@ -118,7 +118,23 @@ func (s *sessionState) offer(resp *http1.Response) cookieOffer {
 // needsStickyName reports whether the program uses the plain name, or may do so. It is too late to leave a custom name
 // only when a response sets it: PHP would adopt the ticket as its own session ID, and set nothing.
 func (s *sessionState) needsStickyName(own programCookie) bool {
-	return own.value != "" || (s.k.t.cookie.isCustom && s.k.p.hasNewCookies())
+	mayUseName := s.k.t.cookie.isCustom || s.hasOwnCookie
+	return own.value != "" || (mayUseName && s.k.p.hasNewCookies())
+}
+
+// addTicket sets a sticky session's cookie, unless the program deletes it in this response. A ticket that leaves the
+// plain name is deleted there, or it would bring the session back after a logout.
+func (s *sessionState) addTicket(resp *http1.Response, own programCookie) {
+	plainName, name := s.k.t.cookie.name, s.ticketName(own)
+	isLogout := !s.isNew && findProgramCookie(resp, name).isSet
+	if !isLogout {
+		s.addLastingCookie(resp, s.appendValue([]byte(name+"=")))
+	}
+
+	hasPlainTicket := !s.hasStickyCookie && !s.hasOwnCookie && http1.CookieValue(s.k.req.Fields, plainName) != nil
+	if hasPlainTicket && name != plainName && !own.isSet {
+		s.addCookie(resp, []byte(plainName+"="), 0)
+	}
 }
 
 // ticketName returns the name under which a sticky session's cookie is set.

@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"bytes"
+	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/session"
@@ -102,8 +104,36 @@ func (s *sessionState) mayPredateSigning() bool {
 	}
 
 	use := s.use()
+	window := use.ttl
+	if s.stamp.hasStreamed && session.HasIssuedForm(s.id) { // no response can carry a proof during a stream
+		window += cookieGrace
+	}
+
 	data := use.data()
-	return s.k.p.sessionTime().Sub(until) < use.ttl || (data != nil && data.UpdatedAt.Before(until))
+	return s.k.p.sessionTime().Sub(until) < window || (data != nil && data.UpdatedAt.Before(until))
+}
+
+// isEcho reports whether an id that the program sets is one that the client has sent, and the proxy has not accepted.
+// A program that extends its cookie's life sets it again, which must not let the client choose its id. The program may
+// read any cookie of the name, and may unquote or unescape it.
+func (s *sessionState) isEcho(id string) bool {
+	if id == s.id {
+		return false
+	}
+
+	for _, f := range s.k.req.Fields {
+		if !http1.EqualName(f.Name, "Cookie") {
+			continue
+		}
+		for pair := range strings.SplitSeq(string(f.Value), ";") {
+			name, value, _ := strings.Cut(pair, "=")
+			value, _ = url.QueryUnescape(value) // empty if it is malformed
+			if strings.TrimSpace(name) == s.k.t.cookie.name && strings.Trim(value, "\" \t") == id {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // hasIDExpired reports whether the session was idle for its ttl. Its id is then replaced, so that whoever has learnt

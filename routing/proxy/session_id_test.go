@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +75,24 @@ func TestAProgramSetsAnID(t *testing.T) {
 	}
 }
 
+func TestAProgramThatRepeatsARefusedIDDoesNotSignIt(t *testing.T) {
+	s := newSessionSite(t, shared)
+	issued := s.visitor().get()
+	for _, cookies := range []string{
+		"paceline=anna",
+		`paceline="anna"`,
+		"paceline=%61nna",
+		"paceline=anna; paceline.new=" + issued,
+		"paceline=" + issued + "; paceline=anna",
+	} {
+		v := s.visitor()
+		v.get("Cookie: "+cookies, "Sec-Fetch-Dest: image", "X-Respond: Set-Cookie: paceline=anna; Max-Age=60")
+		if v.get() == "anna" {
+			t.Errorf("a client has chosen its ID with %s", cookies)
+		}
+	}
+}
+
 func TestAnIDInUseOutlivesItsKey(t *testing.T) {
 	s := newSessionSite(t, shared)
 	v := s.visitor()
@@ -125,6 +144,100 @@ func TestUnsignedIDsSurviveTheUpgrade(t *testing.T) {
 	s.Group("newer", &fsm.Service{Hosts: []string{"b.test"}, Stickiness: shared})
 	if _, hadUnsigned := s.State().UnsignedIDsUntil("newer"); hadUnsigned {
 		t.Error("a group from after the upgrade accepts unsigned IDs")
+	}
+}
+
+func TestAnUnsignedIDSurvivesAStreamAcrossTheUpgrade(t *testing.T) {
+	const day = 24 * time.Hour
+	random := strings.Repeat("5a", 16)
+	for _, c := range []struct {
+		name, id              string
+		after                 time.Duration
+		isStream, isContinued bool
+	}{
+		{"a long stream", random, 29 * day, true, true},
+		{"beyond the cookie's life", random, 31 * day, true, false},
+		{"no stream", random, day, false, false},
+		{"an ID that can be guessed", "anna", day, true, false},
+	} {
+		s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyHash})
+		s.script("b", respondsAsAsked)
+		v := s.withCookie("paceline", c.id)
+		if c.isStream {
+			v.get("X-Respond: Content-Type: text/event-stream")
+		}
+		for _, cookie := range v.cookies {
+			cookie.Expires = s.Now().Add(100 * day)
+		}
+
+		s.pass(time.Minute)
+		s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+		s.pass(c.after)
+		if got := v.get(); (got == c.id) != c.isContinued {
+			t.Errorf("%s: the session is %s", c.name, got)
+		}
+	}
+}
+
+func TestUnsignedIDsSurviveARestore(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		level                  int
+		isUpgraded, isAccepted bool
+	}{
+		{"from level 16", fsm.LevelProducts, false, true},
+		{"from an upgraded cluster", fsm.LevelProducts, true, true},
+		{"from a cluster that has always signed", fsm.LevelDefaults, false, false},
+	} {
+		source := newSessionSiteAt(t, c.level, shared)
+		source.putData("cart", 10*lifeTTL)
+		source.pass(time.Minute)
+		if c.isUpgraded {
+			source.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+		}
+
+		s := newSessionSiteAt(t, fsm.NewestLevel, shared)
+		s.pass(2 * lifeTTL)
+		s.Must(slices.Collect(source.State().RestoreCommands())...)
+		s.script("b", respondsAsAsked)
+		if got := s.withCookie("paceline", "cart").get(); got == "" || (got == "cart") != c.isAccepted {
+			t.Errorf("%s: the session is %q", c.name, got)
+		}
+	}
+}
+
+func TestAStickyCookieLeavesAnEarlierLoginAlone(t *testing.T) {
+	for name, logIn := range map[string]func(*sessionSite) *visitor{
+		"set by a script": func(s *sessionSite) *visitor { return s.withCookie("paceline", "login") },
+		"beside a pending cookie": func(s *sessionSite) *visitor {
+			v := s.visitor()
+			v.get("Sec-Fetch-Dest: image", "X-Respond: Set-Cookie: paceline=login; Max-Age=86400")
+			return v
+		},
+	} {
+		v := logIn(newSessionSite(t, sticky))
+		id := v.get()
+		if got := v.get(); got != id || v.cookies["paceline"].Value != "login" {
+			t.Errorf("%s: session %s has become %s, and the login %v", name, id, got, v.cookies["paceline"])
+		}
+	}
+}
+
+func TestDeletingARenamedStickyCookieEndsTheSession(t *testing.T) {
+	for _, pagesBefore := range []int{0, 1} {
+		s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+		s.script("b", respondsAsAsked)
+		v := s.visitor()
+		id := v.get()
+
+		s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
+		for range pagesBefore {
+			v.get()
+		}
+		v.get("X-Respond: Set-Cookie: till.sticky=; Max-Age=0")
+		if v.get() == id {
+			t.Errorf("after %d pages, the session survives a logout", pagesBefore)
+		}
 	}
 }
 

@@ -169,9 +169,9 @@ func TestCookieRefused(t *testing.T) {
 		"unknown key":    seal(t, "web", session.Secret{ID: 7, Key: firstKey.Key}, none, as),
 	} {
 		before := f.p.Event("web", "bad_cookie")
-		r, c := f.visit(bad)
-		if r.StatusCode != 200 || c == nil || ticket(t, c.Value).Session == as.Session {
-			t.Errorf("%s: %d, cookie %v", name, r.StatusCode, c)
+		r, _ := f.visit(bad)
+		if set := r.Cookies(); r.StatusCode != 200 || len(set) != 1 || ticket(t, set[0].Value).Session == as.Session {
+			t.Errorf("%s: %d, cookies %v", name, r.StatusCode, set)
 		}
 		if n := f.p.Event("web", "bad_cookie") - before; n != 1 {
 			t.Errorf("%s: counted %d times", name, n)

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
+	"strings"
 )
 
 // The cookie of a hash or shared session is a plain ID. A proxy accepts it in one of two forms, in lower-case hex digits:
@@ -53,6 +54,11 @@ func (k *Keys) NewID(group string) string {
 	signature := k.sign(k.signer, purposeID, group, hex.EncodeToString(raw[:signedDigits/2]))
 	copy(raw[signedDigits/2:], signature[:])
 	return hex.EncodeToString(raw[:])
+}
+
+// HasIssuedForm reports whether an ID looks like one that a proxy has issued, signed or not. Nobody can guess such an ID.
+func HasIssuedForm(id string) bool {
+	return len(id) == idDigits && strings.Trim(id, "0123456789abcdef") == ""
 }
 
 // IsIssued reports whether [Keys.NewID] has made an ID for a group. It does not allocate.
