@@ -134,7 +134,7 @@ func TestOnlyAnEmptyLoneFounderStopsServing(t *testing.T) {
 	for name, end := range map[string]func(t *testing.T, old, fresh *fleet){
 		"acknowledged": func(t *testing.T, _, fresh *fleet) {
 			if n := fresh.nodes[0]; !n.AcknowledgeSecondCluster() || n.AcknowledgeSecondCluster() {
-				t.Error("only the first acknowledgement should find the node stopped")
+				t.Error("only the first acknowledgement should change anything")
 			}
 		},
 		"with data": func(t *testing.T, _, fresh *fleet) {
@@ -159,12 +159,49 @@ func TestOnlyAnEmptyLoneFounderStopsServing(t *testing.T) {
 			fresh := running(t, 1, hasty)
 			second := fresh.nodes[0]
 			fresh.stop(second)
-			second.cfg.PeerAddr, second.cfg.Join = first.cfg.PeerAddr, nil
+			second.cfg.PeerAddr, second.cfg.Join = first.cfg.PeerAddr, []string{second.cfg.GossipAddr} // which exempts no founder
 			fresh.start(second)
 			fresh.until("it stops serving", func() bool { return second.SecondCluster() != nil })
 
 			end(t, old, fresh)
 			fresh.until("it serves", func() bool { return second.Ready() == nil && second.Confirmed() && second.Status().Problem == "" })
+		})
+	}
+}
+
+func TestFirstDataWaitsForTheOldClusterToConnect(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for name, c := range map[string]struct{ isAtOldAddress, isAcknowledged, isRefused bool }{
+		"at the old address":   {isAtOldAddress: true, isRefused: true},
+		"acknowledged at once": {isAtOldAddress: true, isAcknowledged: true},
+		"elsewhere":            {},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			old := grown(t, 3, hasty)
+			first := old.nodes[0]
+			old.stop(first)
+
+			fresh := running(t, 1, hasty)
+			second := fresh.nodes[0]
+			fresh.stop(second)
+			second.cfg.Join, second.cfg.Timing.Rejoin = nil, 20*time.Second // no visitor lasts before that
+			if c.isAtOldAddress {
+				second.cfg.PeerAddr = first.cfg.PeerAddr
+			}
+			fresh.start(second)
+			fresh.until("it serves", func() bool { return second.Ready() == nil })
+
+			if c.isAcknowledged && !second.AcknowledgeSecondCluster() {
+				t.Error("an acknowledgement before the stop is ignored")
+			}
+			if err := second.RuleOutSecondCluster(t.Context()); (err != nil) != c.isRefused {
+				t.Errorf("the first data: %v", err)
+			}
+
+			async.Sleep(t.Context(), 30*time.Second)
+			if err := second.SecondCluster(); (err != nil) != c.isRefused {
+				t.Errorf("later: %v", err)
+			}
 		})
 	}
 }

@@ -69,6 +69,13 @@ func ResourceKinds() (list []ResourceKind) {
 	return list
 }
 
+// HasUserData reports whether users have stored a resource of any kind or an artifact, or have begun a restore.
+// Tokens and invitations do not count.
+func (s *State) HasUserData() bool {
+	hasRows := func(k *kind) bool { return k.rows(s).Len() > 0 }
+	return slices.ContainsFunc(kinds, hasRows) || s.Artifacts.Len() > 0 || s.restore.staged() != nil
+}
+
 // kindSpec declares a kind whose rows are of type T. Its first fields are those of [ResourceKind].
 type kindSpec[T any] struct {
 	name, path, role string

@@ -76,3 +76,18 @@ func TestRevisionThatARecoveryLostIsStale(t *testing.T) {
 		t.Errorf("the lost revision: %v", err)
 	}
 }
+
+func TestEveryKindIsUserData(t *testing.T) {
+	states := fsm.StatesWithOneRow()
+	for _, k := range fsm.ResourceKinds() {
+		if !states[k.Name].HasUserData() {
+			t.Errorf("kind %s does not count", k.Name)
+		}
+	}
+
+	m := fsm.NewMachine()
+	applyNext(t, m, fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.RecordLeader{Node: "n1", Term: 1}, fsm.CloseCluster{Key: public(1)})
+	if m.State().HasUserData() {
+		t.Error("a new cluster has data of its users")
+	}
+}

@@ -109,7 +109,7 @@ type Config struct {
 	// ends; nil refuses it as unavailable.
 	AcknowledgeLoss func(ctx context.Context, node string) (int, error)
 	// AcknowledgeSecondCluster makes this node serve although another cluster expects a member at its address, and reports
-	// whether it had stopped for that reason; nil if it never does.
+	// whether that has changed anything; nil if the node never stops for that reason.
 	AcknowledgeSecondCluster func() bool
 	// SetAside reaches the replicas that the nodes have saved to files; nil refuses it as unavailable.
 	SetAside keyspaceapi.SetAside

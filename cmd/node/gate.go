@@ -50,8 +50,9 @@ func (c apiCluster) AwaitLevel(ctx context.Context) error {
 type redisCluster struct{ *cluster.Cluster }
 
 // Propose refuses on an accidental second cluster, where the first Redis command would otherwise create the keyspace "default".
+// Redis clients reconnect at once, and even a GET creates it.
 func (c redisCluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	if err := c.SecondCluster(); err != nil {
+	if err := c.RuleOutSecondCluster(ctx); err != nil {
 		return fsm.Result{}, err
 	}
 	return c.Cluster.Propose(ctx, cmd)

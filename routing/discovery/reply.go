@@ -95,7 +95,7 @@ func (s *Server) look(name []string) (records, error) {
 	}
 	found := s.zone.find(state, name)
 	if !confirmed && !found.apex && len(found.endpoints) == 0 {
-		return records{}, fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is not ready: no leader has confirmed its state since it started")
+		return records{}, fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is not ready: its state may be incomplete; see `paceline status`")
 	}
 	return found, nil
 }

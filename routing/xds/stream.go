@@ -53,7 +53,7 @@ func (s *Server) usable() error {
 	if !s.cfg.Cluster.Confirmed() {
 		// A client takes what it is not sent for deleted; without a stream it goes
 		// on with what it has.
-		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is not ready: no leader has confirmed its state since it started")
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is not ready: its state may be incomplete; see `paceline status`")
 	}
 	if s.cfg.Ready != nil {
 		return s.cfg.Ready()

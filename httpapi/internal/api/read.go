@@ -49,7 +49,7 @@ func StateWith[T any](c *Call, find func(*Call, *fsm.State) (*T, error)) (*fsm.S
 // Unconfirmed returns the error of a node that cannot know whether a missing row exists, because it has just started or has no
 // quorum.
 func (c *Call) Unconfirmed() error {
-	return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is not ready: no leader has confirmed its state since it started").
+	return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is not ready: its state may be incomplete; see `paceline status`").
 		WithHint("try again shortly, or use another node")
 }
 

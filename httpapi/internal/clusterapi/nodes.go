@@ -79,13 +79,14 @@ func (h *Handlers) acknowledgeLoss(c *api.Call) error {
 		return err
 	}
 
-	if h.deps.AcknowledgeSecondCluster() { // such a cluster has no other node
-		return c.JSON(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s serves as a new cluster", n.Name)})
-	}
-
+	isNewCluster := h.deps.AcknowledgeSecondCluster() // such a cluster has no other node
 	count, err := h.deps.AcknowledgeLoss(c.Ctx, n.Name)
 	if err != nil {
 		return err
+	}
+
+	if count == 0 && isNewCluster {
+		return c.JSON(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s serves as a new cluster", n.Name)})
 	}
 	if count == 0 {
 		return c.JSON(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s reports no lost changes", n.Name)})

@@ -75,7 +75,7 @@ func (h *Handlers) Readiness() client.Readiness {
 	checks := []client.Check{
 		{Name: "leader", OK: st.Leader != "", Reason: orElse(st.Leader != "", "the leader is "+st.Leader, "no leader is known; is a quorum of the nodes up?")},
 		{Name: "state", OK: st.Problem == "", Reason: orElse(st.Problem == "", "the state is intact", st.Problem)},
-		{Name: "confirmed", OK: confirmed, Reason: orElse(confirmed, "a leader has confirmed the state", "no leader has confirmed the state since the node started")},
+		{Name: "confirmed", OK: confirmed, Reason: orElse(confirmed, "a leader has confirmed the state", "the state may be incomplete; see `paceline status`")},
 		{Name: "fresh", OK: age <= limits.StaleNotReady, Reason: "the state is " + age.Round(1e6).String() + " old"},
 	}
 	if reason := h.leaving.Load(); reason != nil {
