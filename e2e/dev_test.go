@@ -153,7 +153,7 @@ paceline dev --nodes 1 >dev.log 2>&1 & dev=$!
 until_ok grep -q 'cluster ready' dev.log
 echo dev | paceline secret set key -e 127.0.0.1:7700
 
-paceline secret delete key 2>&1 | grep 'for dev, add --endpoint 127.0.0.1:7700'
+TMPDIR=$PWD/config paceline secret delete key 2>&1 | grep 'for dev, add --endpoint 127.0.0.1:7700'
 paceline secret delete key --endpoint 127.0.0.1:7700
 paceline secret list 2>note | grep key
 grep 'using the cluster at http://127.0.0.1:7800' note

@@ -134,7 +134,7 @@ func TestLeaveAndLogin(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "login.json")
 	laptop := func(stdin string, args ...string) (string, error) {
 		cmd := exec.Command(os.Getenv(binEnv), args...)
-		cmd.Env, cmd.Stdin = append(os.Environ(), "PACELINE_LOGIN_FILE="+file, "TMPDIR="+filepath.Dir(file)), strings.NewReader(stdin)
+		cmd.Env, cmd.Stdin = append(os.Environ(), "PACELINE_LOGIN_FILE="+file), strings.NewReader(stdin)
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

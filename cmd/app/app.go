@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/cmd/app/devdir"
 	"github.com/pacelinehq/paceline/cmd/app/sample"
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/node"
@@ -41,7 +40,7 @@ func Main(version string, added ...*config.AddedServer) int {
 		return sample.Main(ctx, args[1:], os.Getenv, os.Stdout)
 	}
 
-	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version), RunningDevs: devdir.Running}
+	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version), RunningDevs: runningDevs}
 	o.OmitVerbs = len(args) > 0 && args[0] == "agent"
 
 	predecessor, args := upgrade.Inherit(args)

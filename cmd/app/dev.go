@@ -176,9 +176,8 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	var stopErr error
 	defer func() { err = errors.Join(err, stopErr, closeDevDir(temp, stopErr == nil)) }()
 
-	if err := temp.Announce(fmt.Sprintf("127.0.0.1:%d", o.base)); err != nil {
-		return err
-	}
+	withdraw := announceDev(o.base, os.Stderr)
+	defer withdraw()
 
 	dir := temp.Nodes()
 	if o.dataDir == "" {

@@ -135,28 +135,29 @@ func TestSweepSparesAllButLeftovers(t *testing.T) {
 	}
 }
 
-func TestRunningListsOnlyTheUsersLiveDevs(t *testing.T) {
-	for name, c := range map[string]struct {
-		then func(*devdir.Dir) error
-		want []string
-	}{
-		"running":            {func(*devdir.Dir) error { return nil }, []string{"127.0.0.1:7700"}},
-		"killed":             {then: (*devdir.Dir).Kill},
-		"closed":             {then: func(d *devdir.Dir) error { return d.Close(func(string, bool) error { return nil }) }},
-		"writable by others": {then: func(d *devdir.Dir) error { return os.Chmod(d.Path(), 0o777) }},
-		"without an address": {then: func(d *devdir.Dir) error { return d.Announce("\x1b[2J") }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Setenv("TMPDIR", t.TempDir())
-			d, err := devdir.Make("")
-			must(t, err)
-			defer d.Kill() //nolint:errcheck // it may be closed
-			must(t, d.Announce("127.0.0.1:7700"))
-			must(t, c.then(d))
+func TestRunningListsOnlyLiveDevs(t *testing.T) {
+	registry := filepath.Join(t.TempDir(), "devs")
+	announce := func(api string) (withdraw func()) {
+		t.Setenv("TMPDIR", t.TempDir()) // each terminal has its own
+		withdraw, err := devdir.Announce(registry, api)
+		must(t, err)
+		t.Cleanup(withdraw)
+		return withdraw
+	}
 
-			if got := devdir.Running(); !slices.Equal(got, c.want) {
-				t.Errorf("running: %q, want %q", got, c.want)
-			}
-		})
+	announce("127.0.0.1:7700")
+	announce("\x1b[2J")
+	withdraw := announce("127.0.0.1:7800")
+	withdraw()
+	ofKilled := filepath.Join(registry, "killed")
+	must(t, os.WriteFile(ofKilled, []byte("127.0.0.1:7900"), 0o600))
+
+	if got := devdir.Running(registry); !slices.Equal(got, []string{"127.0.0.1:7700"}) {
+		t.Errorf("running: %q", got)
+	}
+
+	announce("127.0.0.1:8000")
+	if got := devdir.Running(registry); len(got) != 2 || exists(ofKilled) {
+		t.Errorf("after another start, running: %q; the killed dev's file exists: %t", got, exists(ofKilled))
 	}
 }

@@ -214,6 +214,7 @@ func LoginCommand(env *command.Env) *cobra.Command {
 		Use: "login URL", Short: "Log in to a cluster with a token",
 		Long: `Log in to a cluster from this machine. The command prompts for a token; create one by running
 "paceline token create" on a node. Later commands use this cluster unless --endpoint or PACELINE_ENDPOINTS is set.
+While "paceline dev" runs, a command that changes something needs one of them, except the deploy of a folder.
 You do not need to verify a certificate: the token identifies its cluster. If you log in to a node's
 IP address, later commands keep the list of nodes up to date, and fail over between them.`,
 		Example: command.Indent("paceline login https://10.0.0.1:7700\npaceline login https://10.0.0.1:7700 < token-file"),

@@ -25,8 +25,11 @@ import (
 )
 
 // LoginFile returns the path of the file in which `paceline login` saves the endpoints and the token.
-func (conn *Connector) LoginFile() (string, error) {
-	if path := conn.getenv("PACELINE_LOGIN_FILE"); path != "" {
+func (conn *Connector) LoginFile() (string, error) { return LoginFile(conn.getenv) }
+
+// LoginFile is [Connector.LoginFile] for an environment.
+func LoginFile(getenv func(string) string) (string, error) {
+	if path := getenv("PACELINE_LOGIN_FILE"); path != "" {
 		return path, nil
 	}
 	dir, err := os.UserConfigDir()
