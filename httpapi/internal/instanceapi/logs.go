@@ -3,7 +3,6 @@ package instanceapi
 import (
 	"bytes"
 	"context"
-	"io"
 	"net/http"
 	"strconv"
 	"time"
@@ -39,7 +38,7 @@ func (h *Handlers) instanceLogs(c *api.Call) error {
 
 	switch {
 	case c.Query.Flag("follow"):
-		return c.Stream(func(out *api.Stream) error { return h.followLog(c, out, i.ID, q) })
+		return streamOrCut(c, func(out *api.Stream) error { return h.followLog(c, out, i.ID, q) })
 	case allSince:
 		return h.wholeLog(c, i.ID, q)
 	}
@@ -66,17 +65,22 @@ func (h *Handlers) logOnce(c *api.Call, id string, q LogQuery) error {
 	return nil
 }
 
-// wholeLog sends what a query selects, up to the present end of the log. It returns an error
-// even after the response has begun, which cuts the connection: a part must not look like the whole.
+// wholeLog sends what a query selects, up to the present end of the log.
 func (h *Handlers) wholeLog(c *api.Call, id string, q LogQuery) error {
 	last, err := h.deps.Logs.Logs(c.Ctx, id, LogQuery{Offset: -1, Tail: 1})
 	if err != nil {
 		return err
 	}
 
+	return streamOrCut(c, func(out *api.Stream) error { return h.copyLog(c, out, id, q, last.Next) })
+}
+
+// streamOrCut runs a stream, and returns its error even after the response has begun. That cuts the connection: a part of a
+// log must not look like the whole.
+func streamOrCut(c *api.Call, run func(*api.Stream) error) error {
 	var failure error
-	err = c.Stream(func(out *api.Stream) error {
-		failure = h.copyLog(c, out, id, q, last.Next)
+	err := c.Stream(func(out *api.Stream) error {
+		failure = run(out)
 		return failure
 	})
 	if failure != nil {
@@ -111,12 +115,13 @@ func (h *Handlers) copyLog(c *api.Call, out *api.Stream, id string, q LogQuery, 
 	}
 }
 
+// followLog sends a log as it grows. It returns nil once the log has ended or the client has left.
 func (h *Handlers) followLog(c *api.Call, out *api.Stream, id string, q LogQuery) error {
 	text := logText{isStamped: q.Timestamps}
 	for {
 		chunk, err := h.deps.Logs.Logs(out.Ctx, id, q)
 		if err != nil {
-			return err
+			return unlessClientLeft(c, out, err)
 		}
 		if !out.Begun {
 			setLogHeaders(c, chunk, chunk.Next-int64(len(chunk.Data)))
@@ -124,17 +129,25 @@ func (h *Handlers) followLog(c *api.Call, out *api.Stream, id string, q LogQuery
 		out.Open(api.TypeText[0])
 		if len(chunk.Data) > 0 {
 			if err := out.Write(text.of(chunk)); err != nil {
-				return io.EOF
+				return unlessClientLeft(c, out, err)
 			}
 		}
 		if chunk.Ended && len(chunk.Data) == 0 {
-			return io.EOF
+			return nil
 		}
 		q.Offset, q.Wait = chunk.Next, limits.LogWait
 		if len(chunk.Data) == 0 && !async.Sleep(out.Ctx, limits.LogPoll) {
-			return io.EOF
+			return unlessClientLeft(c, out, out.Ctx.Err())
 		}
 	}
+}
+
+// unlessClientLeft returns err, or nil if the client has closed an open stream, which is the usual end of a followed log.
+func unlessClientLeft(c *api.Call, out *api.Stream, err error) error {
+	if out.Begun && c.Ctx.Err() != nil && !out.IsShuttingDown() {
+		return nil
+	}
+	return err
 }
 
 // logText makes the body of a response from the successive chunks of a log.
