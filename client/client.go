@@ -289,7 +289,7 @@ func (c *Client) onceWith(ctx context.Context, token string, n uint32, r *reques
 
 	var resp *http.Response
 	if isRepeatable := !r.unkeyed || !r.isWrite(); isRepeatable && r.file == nil { // an upload can starve the guard's probe
-		resp, err = c.guard(req, n, c.http.Do)
+		resp, err = c.guard(req, n, r.resumes, c.http.Do)
 	} else {
 		resp, err = c.http.Do(req)
 	}

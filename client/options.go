@@ -168,6 +168,7 @@ type request struct {
 	meta     *Meta
 	blocking time.Duration
 	once     bool
+	resumes  bool // the caller recovers from a body that breaks off; see [Client.guard]
 	patient  bool // see [Client.bound]
 	unkeyed  bool // a write that must not be applied twice, and has no Idempotency-Key
 }

@@ -42,7 +42,8 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 
 		var resp *http.Response
 		if r.Method == http.MethodGet {
-			resp, err = c.guard(to, i, c.http.Transport.RoundTrip)
+			isEventStream := r.Header.Get("Accept") == "text/event-stream" // which a browser resumes
+			resp, err = c.guard(to, i, isEventStream, c.http.Transport.RoundTrip)
 		} else {
 			resp, err = c.http.Transport.RoundTrip(to)
 		}

@@ -22,9 +22,10 @@ const (
 // errSilent ends an attempt at a node that is frozen or cut off, while another one responds.
 var errSilent = errors.New("it has stopped responding")
 
-// guard sends a request to endpoint n with do. Until the response's body is closed, it ends the attempt with [errSilent]
-// if that node stops responding. A node that is only slow keeps its request.
-func (c *Client) guard(req *http.Request, n uint32, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
+// guard sends a request to endpoint n with do, and ends the attempt with [errSilent] if that node stops responding. A node
+// that is only slow keeps its request. It guards the response's body only if the caller resumes one that breaks off: a
+// download is better off waiting.
+func (c *Client) guard(req *http.Request, n uint32, resumes bool, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
 	if len(c.endpoints) == 1 {
 		return do(req)
 	}
@@ -50,8 +51,12 @@ func (c *Client) guard(req *http.Request, n uint32, do func(*http.Request) (*htt
 	}
 
 	c.heard[n].Add(1)
-	if resp.StatusCode == http.StatusSwitchingProtocols { // the body is a connection, which cannot be resumed elsewhere
+	isConnection := resp.StatusCode == http.StatusSwitchingProtocols
+	if isConnection || !resumes {
+		timer.Stop()
 		endWatch()
+	}
+	if isConnection { // its body must stay writable
 		return resp, nil
 	}
 	resp.Body = &guardedBody{body: resp.Body, attempt: attempt, heard: &c.heard[n], end: end}

@@ -23,6 +23,7 @@ const (
 	responds conduct = iota
 	frozen
 	freezesInBody // and ignores probes
+	pausesInBody  // for 8 seconds, and ignores probes
 	slow          // but responds to probes
 )
 
@@ -43,6 +44,16 @@ func (h hanging) Read([]byte) (int, error) {
 	return 0, h.ctx.Err()
 }
 
+// pausing is a reader that ends after 8 seconds, or fails when its context ends.
+type pausing struct{ ctx context.Context }
+
+func (p pausing) Read([]byte) (int, error) {
+	if !async.Sleep(p.ctx, 8*time.Second) {
+		return 0, p.ctx.Err()
+	}
+	return 0, io.EOF
+}
+
 func (q *quietNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, node := r.Context(), r.URL.Hostname()
 	conduct, isProbe := q.conducts[node[0]-'a'], r.URL.Path == "/livez"
@@ -54,7 +65,7 @@ func (q *quietNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	switch {
-	case conduct == frozen, conduct == freezesInBody && isProbe:
+	case conduct == frozen, conduct == freezesInBody && isProbe, conduct == pausesInBody && isProbe:
 		<-ctx.Done()
 		return nil, ctx.Err()
 	case conduct == slow && !isProbe && !async.Sleep(ctx, 12*time.Second):
@@ -69,6 +80,9 @@ func (q *quietNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body io.Reader = strings.NewReader(text)
 	if conduct == freezesInBody {
 		body = io.MultiReader(body, hanging{ctx})
+	}
+	if conduct == pausesInBody {
+		body = io.MultiReader(body, pausing{ctx})
 	}
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: io.NopCloser(body), Request: r}, nil
 }
@@ -148,4 +162,24 @@ func TestARequestLeavesOnlyANodeThatHasStoppedResponding(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADownloadOutlastsAPauseOfItsNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := &quietNodes{conducts: []conduct{pausesInBody, responds}}
+		api, err := client.New(client.Config{Endpoints: []string{"a:1", "b:1"}, Token: "t", HTTP: &http.Client{Transport: nodes}})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		snapshot, err := api.SaveSnapshot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer snapshot.Close()
+
+		if data, err := io.ReadAll(snapshot); err != nil || string(data) != "{}" {
+			t.Errorf("it has read %q, and returned %v", data, err)
+		}
+	})
 }

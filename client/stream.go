@@ -47,6 +47,7 @@ func (c *Client) Events(ctx context.Context, lastID string, opts ...Option) iter
 		for ctx.Err() == nil {
 			c.leaveStaleNode(ctx)
 			r := newRequest(http.MethodGet, path("events"), opts)
+			r.resumes = true
 			r.header.Set("Accept", "text/event-stream")
 			if last != "" {
 				r.header.Set("Last-Event-ID", last)
@@ -159,6 +160,7 @@ func (c *Client) InstanceLogs(ctx context.Context, id string, o LogOptions, opts
 	}
 	if o.Follow {
 		r.query.Set("follow", "true")
+		r.resumes = true
 	}
 	if !o.Since.IsZero() {
 		r.query.Set("since", strconv.FormatInt(max(1, o.Since.UnixMilli()), 10))
@@ -254,6 +256,7 @@ func (c *Client) fetch(ctx context.Context, r *request) (*http.Response, []byte,
 	ctx, cancel := c.bound(ctx, r)
 	defer cancel()
 
+	r.resumes = true
 	for attempt := 1; ; attempt++ {
 		resp, err := c.send(ctx, r)
 		if err != nil {
