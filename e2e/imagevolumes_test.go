@@ -88,3 +88,30 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 	})
 	f.cli("plan", "-f", file)
 }
+
+func TestADeployKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	needs(t, "docker", "ldd")
+	needsEngine(t)
+
+	image := serveImage(t)
+	f := running(t, 1, "--docker", "--trust-deployers")
+	owner := ownerFilter(f.nodes[0])
+	t.Cleanup(func() {
+		f.shutDown()
+		harness.RemoveContainers(t, owner)
+	})
+
+	for _, version := range []string{"one", "two"} {
+		script := "echo " + version + " >>/data/starts; exec /bin/sleep 3600"
+		t.Log(f.cli("deploy", "wiki", "--image", image, "--command", "/bin/sh", "--arg=-c", "--arg", script, "--bake", "100ms"))
+	}
+	eventually(t, settleDeadline, "both starts", func() error {
+		starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "wiki", "--", "/bin/cat", "/data/starts")
+		if strings.Join(strings.Fields(starts), " ") != "one two" {
+			return fmt.Errorf("the image's volume has %q", starts)
+		}
+		return nil
+	})
+}

@@ -72,6 +72,9 @@ type Group struct {
 	// name. The cluster sets it for a group of containers that is created at feature level 12, unless that takes over
 	// the volumes of a group without it. It never changes.
 	ImageUser bool `json:"imageUser,omitempty"`
+	// KeepsImageVolumes is true if no instance starts while a VOLUME of its image is neither mounted nor among
+	// container.temporaryPaths. The cluster sets it when a group first runs containers, from feature level 17 on.
+	KeepsImageVolumes bool `json:"keepsImageVolumes,omitempty"`
 	// Completed counts the instances that have completed; omitted if none has.
 	Completed Completion `json:"completed,omitzero"`
 	// CheckWaived is true if the instance that last became healthy did so only because its check was waived.
@@ -102,7 +105,7 @@ var groupTable = tableSpec[Group]{
 
 var groupKind = declare(kindSpec[Group]{
 	name: KindGroup, path: "/v1/groups/{group}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"rollout", "imageUser", "completed", "checkWaived", "standalone", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
+	status:   []string{"rollout", "imageUser", "keepsImageVolumes", "completed", "checkWaived", "standalone", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
 	volatile: []string{"rollout", "completed", "checkWaived", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "updatedAt"},
 	table:    &groupTable,
 	rows:     func(s *State) *Table[Group] { return &s.Groups },
@@ -322,6 +325,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	g.ImageUser = tx.imageUserOf(&g, old)
+	g.KeepsImageVolumes = tx.keepsImageVolumesOf(&g)
 	if err := c.writeVolumes(tx, &g, old); err != nil {
 		return nil, err
 	}

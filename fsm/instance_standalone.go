@@ -30,7 +30,10 @@ func (c LaunchStandalone) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := tx.edit(&tx.State.Groups, created.(*Group), func(g *Group) { g.Standalone = true })
+	g := tx.edit(&tx.State.Groups, created.(*Group), func(g *Group) {
+		g.Standalone = true
+		g.KeepsImageVolumes = false // it can have no volume
+	})
 	return one.launch(tx, g)
 }
 

@@ -16,9 +16,11 @@ type Container struct {
 	// ImageDefaults uses the image's HEALTHCHECK unless the template has a health check, and fills new volumes with
 	// the image's files at their paths.
 	ImageDefaults bool `json:"imageDefaults,omitempty"`
-	// RequireVolumes refuses to launch an image that declares a VOLUME at which nothing is mounted. Without it, what is
-	// written there is deleted with the container.
+	// RequireVolumes refuses to launch an image that declares a VOLUME at which nothing is mounted, in any group, and
+	// keeps deploy and apply from adding a volume there. The services of a Compose project have it.
 	RequireVolumes bool `json:"requireVolumes,omitempty"`
+	// TemporaryPaths are the VOLUME paths of the image whose files may be deleted with each container. They get no volume.
+	TemporaryPaths []string `json:"temporaryPaths,omitempty"`
 	// User is a name or a UID, with an optional :GROUP or :GID. Root needs a node that allows it.
 	User string `json:"user,omitempty"`
 	// Hostname is the container's host name.
@@ -142,6 +144,7 @@ func (t *Template) validateContainer(f *fieldErrors) {
 	c.validateEntrypoint(f)
 	c.validatePorts(f)
 	c.validateTmpfs(f, t.Volumes)
+	c.validateTemporaryPaths(f)
 	c.validateLimits(f)
 }
 

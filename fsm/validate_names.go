@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"regexp"
 	"slices"
 	"strings"
@@ -91,4 +93,21 @@ func (f *fieldErrors) metric(field, s string) {
 // ValidMetric reports whether s may name a metric.
 func ValidMetric(s string) bool {
 	return len(s) <= maxMetricName && metricPattern.MatchString(s)
+}
+
+// Slug returns a text in lower case, with one dash for each run of other characters than letters and digits, and none at its ends.
+func Slug(text string) string {
+	isSeparator := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
+	return strings.Join(strings.FieldsFunc(strings.ToLower(text), isSeparator), "-")
+}
+
+// Shortened returns a name of at most limit bytes. A longer one ends in a hash of the whole, so that it stays distinct.
+func Shortened(name string, limit int) string {
+	if len(name) <= limit {
+		return name
+	}
+
+	sum := sha256.Sum256([]byte(name))
+	end := hex.EncodeToString(sum[:4])
+	return name[:limit-len(end)] + end
 }

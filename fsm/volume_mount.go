@@ -246,7 +246,7 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 func (tx *Tx) checkAttach(g *Group, old *VolumeSet, to Release, change bool) error {
 	mounts := tx.MountsOf(to)
 	if len(mounts) > 0 || len(tx.guestMountsOf(to)) > 0 {
-		if err := g.checkSingleton(tx.MayOverlap(to)); err != nil {
+		if err := tx.checkCanMount(g, to); err != nil {
 			return err
 		}
 	}
@@ -330,7 +330,7 @@ func (c PutGroup) writeVolumes(tx *Tx, g, old *Group) error {
 	}
 
 	if tx.mountsVolumes(g.Name, g.Release()) {
-		return g.checkSingleton(tx.MayOverlap(g.Release()))
+		return tx.checkCanMount(g, g.Release())
 	}
 	return nil
 }

@@ -11,9 +11,13 @@ import (
 type ImageReport struct {
 	// Known is false if the group runs no containers, or no node has inspected its image yet.
 	Known bool `json:"known"`
-	// UnmountedVolumes are the paths that the image declares as a VOLUME, and at which the group mounts no volume.
-	// What a container writes there is deleted with it.
+	// UnmountedVolumes are the paths that the image declares as a VOLUME, and at which the group mounts nothing, except the
+	// temporary ones.
 	UnmountedVolumes []string `json:"unmountedVolumes,omitempty"`
+	// BlocksLaunch is true if no instance starts because of them. Otherwise their files are deleted with each container.
+	BlocksLaunch bool `json:"blocksLaunch,omitempty"`
+	// AddedVolumes are the VOLUME paths at which the request gives the group a volume that it does not name itself.
+	AddedVolumes []string `json:"addedVolumes,omitempty"`
 	// IgnoredHealthCheck is true if the image has a HEALTHCHECK, and the template has neither a health check nor
 	// container.imageDefaults.
 	IgnoredHealthCheck bool `json:"ignoredHealthCheck,omitempty"`

@@ -26,7 +26,7 @@ func (p *pulledImage) ImageVolumes(context.Context, string, *fsm.Template) ([]st
 	return p.volumes, p.volumes != nil
 }
 
-func TestADeployReportsTheVolumesOfAnImageThatNoMountCovers(t *testing.T) {
+func TestADeployAddsTheVolumesOfAnImageOnceItIsPulled(t *testing.T) {
 	image := &pulledImage{}
 	a := newAPI(t, func(c *httpapi.Config) { c.Images = image })
 
@@ -35,13 +35,14 @@ func TestADeployReportsTheVolumesOfAnImageThatNoMountCovers(t *testing.T) {
 		t.Errorf("before the pull: %+v", first.Image)
 	}
 
-	image.volumes = []string{"/pg", "/pg/data"}
+	image.volumes = []string{"/log", "/pg"}
 	later := want[client.ImageReport](t, a.do("GET", "/v1/groups/shop/image", ""), http.StatusOK)
+	if !later.Known || !later.BlocksLaunch || !slices.Equal(later.UnmountedVolumes, []string{"/log"}) {
+		t.Errorf("after the pull: %+v", later)
+	}
 	again := a.deploy(`{}`, http.StatusOK)
-	for _, report := range []*client.ImageReport{&later, again.Image} {
-		if !report.Known || !slices.Equal(report.UnmountedVolumes, []string{"/pg/data"}) {
-			t.Errorf("after the pull: %+v", report)
-		}
+	if !again.Started || len(again.Image.UnmountedVolumes) > 0 || !slices.Equal(again.Image.AddedVolumes, []string{"/log"}) {
+		t.Errorf("the second deploy: %+v, with %+v", again, again.Image)
 	}
 
 	if want[client.ImageReport](t, a.do("GET", "/v1/groups/web/image", ""), http.StatusOK).Known {

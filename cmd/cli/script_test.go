@@ -209,13 +209,14 @@ func launch(ts *testscript.TestScript, _ bool, args []string) {
 	clusterOf(ts).Must(fsm.LaunchInstances{Group: args[0], Term: fsmtest.Term, Launches: []fsm.Launch{{ID: args[1], Node: "n1"}}})
 }
 
-// rolling GROUP waits until a command in the background has begun a rollout.
+// rolling GROUP [ID] waits until a command in the background has begun a rollout, or the one with an ID.
 func rolling(ts *testscript.TestScript, _ bool, args []string) {
 	c := clusterOf(ts)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 
-	for s := c.State(); s.ActiveRollout(args[0]) == nil; {
+	isAwaited := func(r *fsm.Rollout) bool { return r != nil && (len(args) < 2 || strconv.Itoa(r.ID) == args[1]) }
+	for s := c.State(); !isAwaited(s.ActiveRollout(args[0])); {
 		var err error
 		s, err = c.WaitIndex(ctx, s.Index()+1)
 		ts.Check(err)

@@ -3,12 +3,11 @@ package compose
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // requireVolumes has the nodes refuse a container that would lose the files of a VOLUME. Only they are sure to see the image.
@@ -31,7 +30,9 @@ func (t *translation) requireVolumes(s *service) {
 	}
 
 	mayLoseFiles := !s.template.Container.RequireVolumes && (!isKnown || len(declared) > 0)
-	if mayLoseFiles && !s.choosesRequireVolumes() {
+	stored := t.facts.Groups[s.group.Name]
+	isUnchecked := s.isTask || (stored != nil && !stored.KeepsImageVolumes)
+	if mayLoseFiles && isUnchecked && !s.choosesRequireVolumes() {
 		t.note(t.at(s), "a task, or a service with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
 	}
 
@@ -76,7 +77,8 @@ func (t *translation) imageVolumes(s *service) (targets []string) {
 			targets = append(targets, v.Path)
 		}
 	}
-	return slices.DeleteFunc(targets, fsm.IsReservedMountPath)
+	temporary := cmp.Or(s.extension.Template, &fsm.Template{}).ContainerOrDefault().TemporaryPaths
+	return slices.DeleteFunc(targets, func(at string) bool { return fsm.IsReservedMountPath(at) || slices.Contains(temporary, at) })
 }
 
 // reviewImageVolume looks for files that a running group has where it gets a volume: in an outer volume, or in a
@@ -103,7 +105,7 @@ func (t *translation) declaredVolumes(s *service) (targets []string) {
 	if s.template.Artifact == "" && t.facts.Groups[s.group.Name] != nil {
 		return nil
 	}
-	if targets = databaseVolumes(s.template.Image); targets != nil {
+	if targets = deploy.DatabaseVolumes(s.template.Image); targets != nil {
 		return targets
 	}
 
@@ -123,41 +125,10 @@ func IsAsApplied(planned []fsm.PlanItem, refused []string) bool {
 	})
 }
 
-// databaseVolumes returns the volumes of well-known images of databases, so that convert has them, and a first launch is not refused.
-func databaseVolumes(image string) []string {
-	switch strings.TrimPrefix(strings.TrimPrefix(repositoryOf(image), "docker.io/"), "library/") {
-	case "postgres", "postgis/postgis", "pgvector/pgvector", "timescale/timescaledb":
-		return []string{postgresVolume(image)}
-	case "mysql", "mariadb":
-		return []string{"/var/lib/mysql"}
-	case "mongo":
-		return []string{"/data/db", "/data/configdb"}
-	case "redis", "valkey/valkey":
-		return []string{"/data"}
-	case "rabbitmq":
-		return []string{"/var/lib/rabbitmq"}
-	}
-	return nil
-}
-
 // isDatabaseImage reports whether an image is that of a well-known database.
-func isDatabaseImage(image string) bool { return databaseVolumes(image) != nil }
-
-// postgresVolume reads the version from a tag such as 17-alpine or 2.17-pg16. One without a version is the newest.
-func postgresVolume(image string) string {
-	const firstWithoutData = 18 // the version that moved the volume up
-
-	name, _, _ := strings.Cut(image, "@")
-	matches := regexp.MustCompile(`(?::|pg)(\d+)`).FindAllStringSubmatch(name, -1)
-	if len(matches) > 0 {
-		if major, err := strconv.Atoi(matches[len(matches)-1][1]); err == nil && major < firstWithoutData {
-			return "/var/lib/postgresql/data"
-		}
-	}
-	return "/var/lib/postgresql"
-}
+func isDatabaseImage(image string) bool { return deploy.DatabaseVolumes(image) != nil }
 
 // holdsDatabase reports whether a mount has the files of a well-known database.
 func (m mount) holdsDatabase() bool {
-	return slices.ContainsFunc(databaseVolumes(m.service.template.Image), func(dir string) bool { return m.target == dir || m.target == dir+"/data" })
+	return slices.ContainsFunc(deploy.DatabaseVolumes(m.service.template.Image), func(dir string) bool { return m.target == dir || m.target == dir+"/data" })
 }

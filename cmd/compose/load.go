@@ -13,6 +13,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // Options say which project to load.
@@ -112,7 +114,7 @@ func load(ctx context.Context, o Options) (*Project, error) {
 	if err := r.loadModel(ctx, details, o); err != nil {
 		return nil, r.errLibrary(err)
 	}
-	p.Name, p.selection = slug(p.model.Name), o.Selection
+	p.Name, p.selection = fsm.Slug(p.model.Name), o.Selection
 	p.activateSelection()
 
 	for _, name := range p.model.ServiceNames() {

@@ -1,8 +1,6 @@
 package compose
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"path"
 	"slices"
 	"strconv"
@@ -121,7 +119,7 @@ func anonymous(m mount) source {
 }
 
 func anonymousName(s *service, target string) string {
-	return shortened(slug(s.suffix+"-at-"+target), maxName)
+	return fsm.Shortened(fsm.Slug(s.suffix+"-at-"+target), maxName)
 }
 
 // runningTemplate returns the template that a service has in the cluster, or an empty one.
@@ -144,7 +142,7 @@ func (t *translation) sourceOf(s *service, v types.ServiceVolumeConfig) (src sou
 		return anonymous(m), true
 	case v.Type == types.VolumeTypeVolume:
 		t.checkDefinition(v.Source)
-		return source{title: "volume " + v.Source, volume: shortened(slug(v.Source), maxName), mounts: []mount{m}}, true
+		return source{title: "volume " + v.Source, volume: fsm.Shortened(fsm.Slug(v.Source), maxName), mounts: []mount{m}}, true
 	case v.Type != types.VolumeTypeBind:
 		t.refuse(m.at, "use a volume, a path of the project or tmpfs", "a mount of type %s is not supported", v.Type)
 	case slices.Contains(zoneFiles, v.Source):
@@ -154,8 +152,8 @@ func (t *translation) sourceOf(s *service, v types.ServiceVolumeConfig) (src sou
 	case local.kind == pathOutside:
 		t.refuse(m.at, "use a named volume for data, and copy other files into the project's directory", "%s is outside the project, and no path of a host is mounted", v.Source)
 	default:
-		name := slug("dir-" + local.relative)
-		return source{title: "./" + local.relative, volume: shortened(name, maxName), local: &local, mounts: []mount{m}}, true
+		name := fsm.Slug("dir-" + local.relative)
+		return source{title: "./" + local.relative, volume: fsm.Shortened(name, maxName), local: &local, mounts: []mount{m}}, true
 	}
 	return source{}, false
 }
@@ -171,7 +169,7 @@ func (t *translation) checkDefinition(key string) {
 			t.refuse(t.documents.at("volumes", key), "use one key for both", "the volumes %s and %s have the same name", other, key)
 		}
 	}
-	if bool(definition.External) && len(t.holdersOf(shortened(slug(key), maxName))) == 0 {
+	if bool(definition.External) && len(t.holdersOf(fsm.Shortened(fsm.Slug(key), maxName))) == 0 {
 		t.review("the external volume %s would start empty", key)
 	}
 }
@@ -228,14 +226,3 @@ func (t *translation) parseTmpfs(at Place, written string) fsm.Tmpfs {
 
 // maxName is the length of the longest name of a resource.
 const maxName = 63
-
-// shortened replaces the end of a long name with a hash.
-func shortened(name string, limit int) string {
-	if len(name) <= limit {
-		return name
-	}
-
-	sum := sha256.Sum256([]byte(name))
-	end := hex.EncodeToString(sum[:4])
-	return name[:limit-len(end)] + end
-}

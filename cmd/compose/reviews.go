@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // An old checkout, a laptop's .env or another repository in a directory of the same name can ask for each of the
@@ -125,7 +125,7 @@ func (t *translation) reviewImage(s *service, old *fsm.Template) {
 	switch {
 	case old.Artifact != "" && s.template.Image != "":
 		t.review("group %s was built, and would run %s from a registry", s.group.Name, s.Image)
-	case !t.isNamed && len(old.Volumes) > 0 && old.Artifact == "" && repositoryOf(old.Image) != repositoryOf(s.template.Image):
+	case !t.isNamed && len(old.Volumes) > 0 && old.Artifact == "" && deploy.RepositoryOf(old.Image) != deploy.RepositoryOf(s.template.Image):
 		t.review("another image would get the volumes of group %s, and %s", s.group.Name, unnamed)
 	}
 }
@@ -136,14 +136,6 @@ func (t *translation) reviewUser(s *service, old *fsm.Template) {
 	if isFallback && old.ContainerOrDefault().User != s.template.ContainerOrDefault().User {
 		t.review("the user of group %s would change; check that this is the cluster's .env", s.group.Name)
 	}
-}
-
-// repositoryOf returns the name of an image without its tag and digest.
-func repositoryOf(image string) string {
-	image, _, _ = strings.Cut(image, "@")
-	dir, last := path.Split(image)
-	last, _, _ = strings.Cut(last, ":")
-	return dir + last
 }
 
 // reviewSecrets looks for a secret that is new to the project, and may be another's.

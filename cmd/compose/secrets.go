@@ -28,7 +28,7 @@ func (t *translation) mountSecrets(s *service) {
 
 		t.introduce(t.isNewMount(s, path.Clean(target)), t.at(s, "secrets"), "every user of a container can read its secrets, whatever the mode and owner of their files; they are also in /run/paceline-secrets")
 
-		name := "file." + shortened(slug(use.Source), 48) // with a dot, it is unlike the usual variables
+		name := "file." + fsm.Shortened(fsm.Slug(use.Source), 48) // with a dot, it is unlike the usual variables
 		if _, isTaken := s.template.Secrets[name]; isTaken {
 			name += "." + strconv.Itoa(k)
 		}
@@ -48,18 +48,18 @@ func (t *translation) secretNamed(key string) string {
 
 	at := t.documents.at("secrets", key)
 	if config.External {
-		t.note(at, "the secret %s is the cluster's secret %s", key, slug(config.Name))
-		return slug(config.Name)
+		t.note(at, "the secret %s is the cluster's secret %s", key, fsm.Slug(config.Name))
+		return fsm.Slug(config.Name)
 	}
 	if named, isWritten := t.documents.find([]string{"secrets", key, "name"}); isWritten {
 		t.note(named, "secrets.name has no effect unless the secret is external")
 	}
 
-	secret := Secret{Name: shortened(t.Name+"-"+slug(key), maxName), Source: at}
+	secret := Secret{Name: fsm.Shortened(t.Name+"-"+fsm.Slug(key), maxName), Source: at}
 	if config.File == "" {
 		secret.Variable, secret.Value = config.Environment, t.variables[config.Environment]
 	} else if secret.Path = t.paths[config.File].relative; secret.Path == "" {
-		t.refuse(at, "write external: true, and create it with `paceline secret set "+slug(key)+"`", "the file of secret %s is outside the project", key)
+		t.refuse(at, "write external: true, and create it with `paceline secret set "+fsm.Slug(key)+"`", "the file of secret %s is outside the project", key)
 	}
 
 	k := slices.IndexFunc(t.result.Secrets, func(other Secret) bool { return other.Name == secret.Name })
@@ -82,7 +82,7 @@ func (t *translation) mountConfigs(s *service) {
 			if _, isSet := t.variables[config.Environment]; config.Environment != "" && !isSet {
 				t.refuse(at, "set it in .env or in the shell", "config %s needs the variable %s", use.Source, config.Environment)
 			}
-			t.mountArtifact(s, at, target, Upload{Name: cmp.Or(slug(use.Source), "config"), Content: config.Content})
+			t.mountArtifact(s, at, target, Upload{Name: cmp.Or(fsm.Slug(use.Source), "config"), Content: config.Content})
 		case local.kind == pathFile || local.kind == pathAbsent: // whoever uploads it finds that out
 			t.mountArtifact(s, at, target, Upload{Name: path.Base(local.relative), Path: local.relative})
 		case local.kind == pathDirectory:

@@ -40,7 +40,7 @@ func (s Service) HasTagOf(pinned string) bool {
 }
 
 // NameOf returns the name that a project has in a cluster, for the value of --project-name.
-func NameOf(written string) string { return slug(written) }
+func NameOf(written string) string { return fsm.Slug(written) }
 
 // Services returns all services of the files, by name.
 func (p *Project) Services() (list []Service) {
@@ -55,14 +55,14 @@ func (p *Project) Services() (list []Service) {
 func (p *Project) groupOf(s types.ServiceConfig) string {
 	own, _ := s.Extensions[extensionKey].(map[string]any)
 	suffix, _ := own["name"].(string)
-	return p.Name + "-" + cmp.Or(suffix, slug(s.Name))
+	return p.Name + "-" + cmp.Or(suffix, fsm.Slug(s.Name))
 }
 
 // OutlivesDown reports whether `down -v` keeps the data of a volume, given its name in the cluster. Only a volume that the files
 // declare as their own, and an anonymous one of their services, is deleted: one that has left the files may have been external.
 func (p *Project) OutlivesDown(volume string) bool {
 	for key, definition := range p.model.Volumes {
-		if shortened(slug(key), maxName) == volume {
+		if fsm.Shortened(fsm.Slug(key), maxName) == volume {
 			return bool(definition.External)
 		}
 	}

@@ -217,7 +217,7 @@ func (t *translation) addServices() {
 		s := &service{ServiceConfig: t.model.Services[name]}
 		t.readServiceExtension(s)
 
-		s.suffix = slug(s.Name)
+		s.suffix = fsm.Slug(s.Name)
 		if s.extension.Name != "" {
 			s.suffix = s.extension.Name
 		}
@@ -293,10 +293,4 @@ func (t *translation) findLeftovers() {
 			t.note(t.file, "%s %s is no longer in these files; only --prune deletes it", ref.Kind, ref.Name)
 		}
 	}
-}
-
-// slug returns a text in the letters of a name.
-func slug(text string) string {
-	isSeparator := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
-	return strings.Join(strings.FieldsFunc(strings.ToLower(text), isSeparator), "-")
 }

@@ -25,6 +25,12 @@ func (a *Agent) withUsers(spec driver.Spec) driver.Spec {
 	return spec
 }
 
+// keepsImageVolumes reports whether a group's instances of a template need a mount at each VOLUME of their image.
+func (a *Agent) keepsImageVolumes(group string, t *fsm.Template) bool {
+	g, exists := a.cfg.Cluster.State().Groups.Get(group)
+	return exists && g.KeepsImageVolumes && !t.IsJob()
+}
+
 // checkOf returns the health check of a running instance: its template's, or else its image's, or else its group's default.
 func (w *worker) checkOf(st driver.Status) fsm.HealthCheck {
 	t := w.template()

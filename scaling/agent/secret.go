@@ -30,6 +30,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 		spec.RunUser = w.once.User
 	}
 	spec.PublishExposed = w.once == nil && w.agent.publishesExposed(row.Group, t)
+	spec.KeepsImageVolumes = w.once == nil && w.agent.keepsImageVolumes(row.Group, t)
 	spec = w.agent.withUsers(spec)
 	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")

@@ -111,6 +111,7 @@ func (a *Agent) Prefetch(ctx context.Context, group string, r fsm.Release) error
 	}
 
 	spec := driver.SpecOf(&fsm.Instance{Group: group, Node: a.cfg.Node}, t)
+	spec.KeepsImageVolumes = a.keepsImageVolumes(group, t)
 	spec = a.withUsers(spec)
 	if t.Artifact != "" {
 		spec.ArtifactDir, err = a.artifactDir(ctx, t.Artifact)

@@ -140,6 +140,8 @@ type Spec struct {
 	// MountPaths and MountInVolume are those of the template.
 	MountPaths    []string
 	MountInVolume string
+	// KeepsImageVolumes is [fsm.Group.KeepsImageVolumes]. It is false for a run: a migration may use the image of a database.
+	KeepsImageVolumes bool
 	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
 	// a user has agreed to go without.
 	Isolated bool

@@ -41,6 +41,8 @@ type deployment struct {
 	mounted []string
 	// imageIsUnknown says that no node could inspect the image at the deploy.
 	imageIsUnknown bool
+	// mayLackVolume says that the nodes may refuse the image for a VOLUME that the deploy did not know of.
+	mayLackVolume bool
 	// isDryRun says that nothing is uploaded or written.
 	isDryRun bool
 	build    *buildFlags
@@ -98,14 +100,15 @@ func Command(env *command.Env) *cobra.Command {
 				return d.plan(ctx, opts)
 			}
 
-			g, err := d.write(ctx, append(opts, client.WithReason(cmp.Or(*reason, "deploy"))))
+			reasonOption := client.WithReason(cmp.Or(*reason, "deploy"))
+			g, err := d.write(ctx, append(opts, reasonOption))
 			if err != nil {
 				return err
 			}
 
 			groupcmd.WarnOfUnreachedNodes(ctx, env.Out, d.c, g)
 			hosts := d.hostsToAwait(ctx, cmd, g)
-			if err := d.follow(ctx, g, *detach); err != nil {
+			if err := d.rollOut(ctx, g, *detach, opts, reasonOption); err != nil {
 				return err
 			}
 			d.warnOfFetchedImage(ctx)
@@ -134,6 +137,8 @@ The new version is rolled back if its requests fail, time out or are much slower
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
 
 A group with a --volume has one instance, which stops before the next one starts unless its volumes allow an overlap.
+A new group also gets a volume for each VOLUME of its image. If it may have several instances, it is refused until
+you name that path with --temporary-path.
 Once a version has been healthy on the data, only you can roll it back.
 
 With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
@@ -269,6 +274,7 @@ func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Grou
 
 	d.printNotes(done.Notes)
 	d.warnOfImage(done.Image)
+	d.mayLackVolume = done.Image != nil && (!done.Image.Known || done.Image.BlocksLaunch)
 	d.printChanges(done.Changes)
 
 	g := &done.Group

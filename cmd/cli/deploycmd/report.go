@@ -112,12 +112,7 @@ func (d *deployment) warnOfImage(report *client.ImageReport) {
 	if report.IgnoredHealthCheck {
 		d.out.Notef("note: the image's HEALTHCHECK is ignored; to use it, deploy with --image-defaults")
 	}
-	for _, path := range report.UnmountedVolumes {
-		d.out.Notef("warning: %s", filecmd.UnmountedVolumeText(path))
-	}
-	if len(report.UnmountedVolumes) > 0 {
-		d.out.Notef("to keep files from now on, deploy with --volume NAME:PATH for each path; a new volume starts empty")
-	}
+	filecmd.WarnOfImageVolumes(d.out, d.name, "deploy", report)
 }
 
 // warnOfFetchedImage prints the warnings about an image that no node had when the deploy began, and that the rollout has pulled

@@ -63,14 +63,11 @@ func ApplyCommand(env *command.Env) *cobra.Command {
 			if f.waitsForWatch && *wait == 0 {
 				*wait = await.NoTimeLimit
 			}
-			if f.isCompose() {
-				err = applyProject(ctx, env.Out, c, req, &f, *wait)
-				if err != nil {
-					f.composeApplied().PrintVersions(ctx, env.Out, c)
-				}
-				return f.fleet.locate(cmd, err)
+			err = applyFiles(ctx, env.Out, c, req, &f, *wait)
+			if err != nil && f.isCompose() {
+				f.composeApplied().PrintVersions(ctx, env.Out, c)
 			}
-			return f.fleet.locate(cmd, applyPlan(ctx, env.Out, c, req, &f, *wait))
+			return f.fleet.locate(cmd, err)
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
@@ -177,12 +174,7 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 		}
 	}
 	err = f.awaitGroups(ctx, out, c, req, plan.Items, wait, meta.Index)
-
-	var needVolumes []string
-	if f.isCompose() {
-		needVolumes = f.project.result.Pulled
-	}
-	warnOfAppliedImages(ctx, out, c, planned, needVolumes)
+	warnOfAppliedImages(ctx, out, c, planned)
 	return err
 }
 

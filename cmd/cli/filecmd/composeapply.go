@@ -83,7 +83,7 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 	}
 
 	req.Plan = a.Plan
-	err = applyProject(ctx, out, c, req, f, a.Wait)
+	err = applyFiles(ctx, out, c, req, f, a.Wait)
 	return f.composeApplied(), err
 }
 

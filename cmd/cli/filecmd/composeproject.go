@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/cmd/cli/await"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
-	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
@@ -105,36 +103,9 @@ func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) 
 	return gained, planned, p.translate()
 }
 
-// applyProject applies a Compose project. If a node refuses an image because it finds a VOLUME only after the pull, applyProject
-// adds the volume and applies again.
-func applyProject(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
-	deadline := time.Now().Add(wait)
-	failure := applyPlan(ctx, out, c, req, f, wait)
-	f.project.rememberRollouts(f.applied)
-
-	for range f.project.result.Pulled { // each round adds the volumes of at least one of these groups
-		if failure == nil || !f.isApplied || req.Plan != "" || !f.prepareSecondApply(ctx, c) {
-			break
-		}
-		if wait != await.NoTimeLimit {
-			wait = max(time.Until(deadline), time.Millisecond)
-		}
-
-		out.Notef("note: an image that the nodes have just pulled declares a VOLUME; applying again, with a volume for it")
-		if out.ForPrograms() { // standard output already has the one document that a program expects
-			out = out.OnStderr()
-		}
-		failure = applyPlan(ctx, out, c, f.project.request, f, wait)
-		f.project.rememberRollouts(f.applied)
-	}
-	return failure
-}
-
 // prepareSecondApply translates an applied project again, for the cluster as it is now. It reports whether to apply the result: a
 // group must gain a volume, no review may be needed, and nothing else may change, because that would undo another user's change.
 func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
-	f.isApplied, f.pull, f.secrets, f.artifacts = false, false, nil, nil
-
 	p := f.project
 	facts, err := f.factsOf(ctx, c, p.files)
 	facts.ImageVolumes = p.facts.ImageVolumes // keep the volumes of the built images

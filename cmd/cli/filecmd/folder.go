@@ -87,7 +87,7 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 	if o.IsDryRun {
 		err = d.showDryRun(ctx, env.Out, c, req, f)
 	} else {
-		err = applyPlan(ctx, env.Out, c, req, f, wait)
+		err = applyFiles(ctx, env.Out, c, req, f, wait)
 	}
 	return d.fleet.locate(&cobra.Command{}, d.explainMissingSecrets(ctx, c, err)) // no flag has set a field
 }

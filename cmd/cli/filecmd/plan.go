@@ -268,11 +268,6 @@ func changeText(c fsm.Difference) string {
 	return "files at " + strings.Join(edited, " and ")
 }
 
-// UnmountedVolumeText says that files are lost at a VOLUME of an image that has no volume.
-func UnmountedVolumeText(path string) string {
-	return fmt.Sprintf("the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance", output.EscapeField(path))
-}
-
 // warnOfPlannedImages warns of each planned group that no node may launch, or whose image has an ignored HEALTHCHECK or VOLUME.
 func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 	for _, i := range plan.Items {
@@ -283,21 +278,15 @@ func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 	}
 }
 
-// warnOfAppliedImages warns about the images that no node could inspect at the time of the plan. needVolumes lists the groups that
-// cannot start without a volume for each VOLUME.
-func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan, needVolumes []string) {
+// warnOfAppliedImages warns about the images that no node could inspect at the time of the plan.
+func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan) {
 	for _, i := range plan.Items {
 		if i.Image == nil || i.Image.Known {
 			continue
 		}
 
 		report, err := c.GroupImage(ctx, i.Name, command.Strong, client.Once())
-		switch {
-		case err != nil: // the files are applied either way
-		case slices.Contains(needVolumes, i.Name) && len(report.UnmountedVolumes) > 0:
-			paths := output.EscapeField(strings.Join(report.UnmountedVolumes, ", "))
-			out.Notef("warning: group %s cannot start without a volume for its image's VOLUME %s; the next apply adds one", i.Name, paths)
-		default:
+		if err == nil { // the files are applied either way
 			warnOfGroupImage(out, i.Name, report)
 		}
 	}
@@ -307,12 +296,7 @@ func warnOfGroupImage(out *output.Printer, group string, report *client.ImageRep
 	if report.IgnoredHealthCheck {
 		out.Notef("note: group %s: the image's HEALTHCHECK is ignored; to use it, set container.imageDefaults", group)
 	}
-	for _, path := range report.UnmountedVolumes {
-		out.Notef("warning: group %s: %s", group, UnmountedVolumeText(path))
-	}
-	if len(report.UnmountedVolumes) > 0 {
-		out.Notef("to keep files from now on, add each path to the template's volumes; a new volume starts empty")
-	}
+	WarnOfImageVolumes(out, group, "apply", report)
 }
 
 // WarnIfUnlaunchable warns of a planned group that no node would be allowed to launch.

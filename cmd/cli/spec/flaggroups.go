@@ -4,7 +4,7 @@ import "github.com/pacelinehq/paceline/cmd/cli/command"
 
 var containerFlags = command.FlagGroup{Title: "Container", Flags: []string{
 	"build", "dockerfile", "build-target", "build-arg", "platform",
-	"image-defaults", "user", "hostname", "entrypoint", "workdir", "init", "shm-size", "tmpfs", "read-only", "expose",
+	"image-defaults", "user", "hostname", "entrypoint", "workdir", "init", "shm-size", "tmpfs", "temporary-path", "read-only", "expose",
 }}
 
 // GeneralFlags is the last heading in the help of each command that writes a resource.

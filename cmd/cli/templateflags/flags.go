@@ -3,6 +3,7 @@ package templateflags
 import (
 	"errors"
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 
@@ -71,6 +72,11 @@ func containerFields(cmd *cobra.Command, f *spec.Fields) {
 
 	mounts := cmd.Flags().StringArray("tmpfs", nil, "directory in memory, as PATH or PATH:size=64Mi,mode=1777,exec (repeatable; replaces all); '' removes all")
 	f.Tie(cmd, "tmpfs", "container.tmpfs", func(*cobra.Command) (any, error) { return parseEach(*mounts, parseTmpfs) })
+
+	temporary := cmd.Flags().StringArray("temporary-path", nil, "`PATH` of a VOLUME of the image whose files need not last, so that it gets no volume (repeatable; replaces all); '' removes all")
+	f.Tie(cmd, "temporary-path", "container.temporaryPaths", func(*cobra.Command) (any, error) {
+		return parseEach(*temporary, func(at string) (string, error) { return path.Clean(at), nil })
+	})
 
 	ports := cmd.Flags().StringSlice("expose", nil, "further TCP port of the container, beside --container-port (repeatable; replaces all); '' removes all")
 	f.Tie(cmd, "expose", "container.ports", func(*cobra.Command) (any, error) { return parseEach(*ports, parseExposed) })

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/groupapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // Routes returns the routes that deploy a group, and plan a deploy.
@@ -87,7 +88,8 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 	if done, ok := res.Value.(*fsm.Deployed); ok {
 		after := c.Cluster().State()
 		t, _ := after.TemplateAt(done.Group.Template, done.Group.Version) // nil if it is gone
-		d.notes = slices.Concat(d.notes, after.VolumeChanges(s, done.Group.Name), after.DurableChanges(s, done.Group.Name), groupNotes(s, done.Group, t))
+		d.notes = slices.Concat(d.notes, deploy.ImageVolumeNotes(done.Group.Name, d.addedVolumes),
+			after.VolumeChanges(s, done.Group.Name), after.DurableChanges(s, done.Group.Name), groupNotes(s, done.Group, t))
 		return false, h.replyDeployed(c, d, done, res)
 	}
 	s = c.Cluster().State() // a copy of this request was faster
@@ -100,6 +102,9 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 func (h *Handlers) replyDeployed(c *api.Call, d *deployDraft, done *fsm.Deployed, res fsm.Result) error {
 	out := client.Deployment{Group: *done.Group, Rollout: done.Rollout, Started: done.Started, BaseVersion: d.baseVersion, Notes: d.notes}
 	out.Image = h.deps.DeployedImage(c, done.Group)
+	if out.Image != nil {
+		out.Image.AddedVolumes = d.addedVolumes
+	}
 	if d.before != nil {
 		isVersion := func(x fsm.Difference) bool { return x.Field == "version" }
 		out.Changes = slices.DeleteFunc(fsm.Compare(fieldsOfGroup(d.before), fieldsOfGroup(done.Group)), isVersion)

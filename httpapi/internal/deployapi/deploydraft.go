@@ -83,6 +83,8 @@ type deployDraft struct {
 	notes       []string
 	// namesTurns is true if the template's patch has the field turns, and so confirms their removal.
 	namesTurns bool
+	// addedVolumes are the VOLUME paths of the image that get a volume.
+	addedVolumes []string
 }
 
 // preview returns the plan of the command, or refuses side effects that the request does not confirm.
@@ -123,6 +125,9 @@ func (h *Handlers) draftDeploy(c *api.Call, s *fsm.State, patches client.DeployR
 	}
 	if err := d.addGroup(c, h.deps.GroupResource, old, maps.Clone(patches.Group)); err != nil {
 		return nil, inNoun("group", name, err)
+	}
+	if err := h.addImageVolumes(c, s, d, change); err != nil {
+		return nil, err
 	}
 	return d, nil
 }

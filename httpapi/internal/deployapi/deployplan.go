@@ -72,6 +72,7 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 	}
 
 	h.deps.InspectPlannedImages(c, plan)
+	NoteAddedVolumes(group, d.addedVolumes)
 	NoteUnlaunchable(c, plan)
 	return c.JSON(http.StatusOK, plan)
 }

@@ -2,6 +2,8 @@
 package deployapi
 
 import (
+	"context"
+
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
@@ -16,6 +18,8 @@ type Deps struct {
 	DeployedImage func(*api.Call, *fsm.Group) *client.ImageReport
 	// InspectPlannedImages adds such reports to a plan.
 	InspectPlannedImages func(*api.Call, *fsm.Plan)
+	// DeclaredVolumes returns the VOLUME paths of the image that a group runs with a template, if a node knows them.
+	DeclaredVolumes func(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool)
 }
 
 // Handlers serves the routes of this package.

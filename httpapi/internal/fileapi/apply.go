@@ -197,6 +197,9 @@ func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 			notes = append(notes, warning)
 		}
 		noted.Items[k].Consequences = notes
+		if item.Kind == fsm.KindGroup {
+			deployapi.NoteAddedVolumes(&noted.Items[k], b.addedVolumes[item.Name])
+		}
 	}
 	return &noted
 }
@@ -234,6 +237,8 @@ type batch struct {
 	api.Batch
 	// blanks are the fields without a value in the documents of the request's text.
 	blanks map[fsm.Ref]fleetfile.Blanks
+	// addedVolumes has, by group, the VOLUME paths that get a volume.
+	addedVolumes map[string][]string
 }
 
 // draft makes the command of the request.
@@ -293,6 +298,9 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 	for k := range b.Command.Groups {
 		b.Command.Groups[k].ChangeVolumes = req.ChangeVolumes
 		b.Command.Groups[k].AdoptData = req.AdoptData
+	}
+	if err := h.addImageVolumes(c, b); err != nil {
+		return err
 	}
 	return h.deps.CheckBatchFits(&b.Batch, c)
 }

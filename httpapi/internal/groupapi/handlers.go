@@ -17,7 +17,9 @@ type Deps struct {
 	// CheckSuppliedCertificate and CheckAccessRules refuse a group whose secrets are not usable.
 	CheckSuppliedCertificate, CheckAccessRules func(*api.Call, *fsm.Group) error
 	// InspectImage reports on the image that a group runs with a template.
-	InspectImage func(ctx context.Context, group string, t *fsm.Template) *client.ImageReport
+	InspectImage func(ctx context.Context, s *fsm.State, group string, t *fsm.Template) *client.ImageReport
+	// CheckImageVolumes refuses a new group whose stored template does not cover a VOLUME of its image.
+	CheckImageVolumes func(context.Context, *api.Call, *fsm.State, fsm.Group) error
 }
 
 // Handlers serves the routes of this package.

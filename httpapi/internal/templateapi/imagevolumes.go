@@ -1,17 +1,18 @@
 package templateapi
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
-// planImagesTimeout bounds the inspection of all images of a plan. Those that are left by then are not known.
-const planImagesTimeout = 3 * time.Second
+// InspectionTimeout bounds the inspection of all images of a request. Those that are left by then are not known.
+const InspectionTimeout = 3 * time.Second
 
 // DeployedImage reports on the image of a group that was just deployed; nil for other drivers.
 func (h *Handlers) DeployedImage(c *api.Call, g *fsm.Group) *client.ImageReport {
@@ -19,48 +20,66 @@ func (h *Handlers) DeployedImage(c *api.Call, g *fsm.Group) *client.ImageReport 
 	if err != nil {
 		return nil
 	}
-	return h.inspectPulledImage(c.Ctx, g.Name, t)
+	return h.inspectPulledImage(c.Ctx, c.Cluster().State(), g.Name, t)
 }
 
 // InspectPlannedImages reports on the images of the groups that a plan creates or changes.
 func (h *Handlers) InspectPlannedImages(c *api.Call, plan *fsm.Plan) {
-	ctx, cancel := context.WithTimeout(c.Ctx, planImagesTimeout)
+	ctx, cancel := context.WithTimeout(c.Ctx, InspectionTimeout)
 	defer cancel()
 
 	for k, item := range plan.Items {
 		if t := item.GroupTemplate(); t != nil {
-			plan.Items[k].Image = h.inspectPulledImage(ctx, item.Name, t)
+			plan.Items[k].Image = h.inspectPulledImage(ctx, c.Cluster().State(), item.Name, t)
 		}
 	}
 }
 
 // inspectPulledImage returns nil for other drivers. An archive is left for later, since a node would have to fetch it first.
-func (h *Handlers) inspectPulledImage(ctx context.Context, group string, t *fsm.Template) *client.ImageReport {
+func (h *Handlers) inspectPulledImage(ctx context.Context, s *fsm.State, group string, t *fsm.Template) *client.ImageReport {
 	switch {
 	case t.Driver != fsm.DriverDocker:
 		return nil
 	case t.Artifact != "":
 		return &client.ImageReport{}
 	}
-	return h.InspectImage(ctx, group, t)
+	return h.InspectImage(ctx, s, group, t)
 }
 
-// InspectImage counts only a mount at the very path: the engine makes an anonymous volume also inside another mount.
-func (h *Handlers) InspectImage(ctx context.Context, group string, t *fsm.Template) *client.ImageReport {
-	if h.deps.Images == nil || t.Driver != fsm.DriverDocker {
-		return &client.ImageReport{}
-	}
+// InspectImage reports on the image that a group runs with a template.
+func (h *Handlers) InspectImage(ctx context.Context, s *fsm.State, group string, t *fsm.Template) *client.ImageReport {
+	declared, known := h.DeclaredVolumes(ctx, group, t)
+	report := &client.ImageReport{Known: known, UnmountedVolumes: t.UnmountedVolumes(declared)}
 
-	declared, known := h.deps.Images.ImageVolumes(ctx, group, t)
-	report := &client.ImageReport{Known: known}
-	for _, path := range declared {
-		if !slices.Contains(t.MountPaths(), path) && !fsm.IsReservedMountPath(path) {
-			report.UnmountedVolumes = append(report.UnmountedVolumes, path)
-		}
-	}
+	isRequired := t.ContainerOrDefault().RequireVolumes || (s.KeepsImageVolumes(group, t) && !t.IsJob())
+	report.BlocksLaunch = isRequired && len(report.UnmountedVolumes) > 0
 
 	if known && t.HealthCheck == nil && !t.ContainerOrDefault().ImageDefaults {
 		report.IgnoredHealthCheck = h.deps.Images.ImageHasHealthCheck(ctx, group, t)
 	}
 	return report
+}
+
+// DeclaredVolumes returns the VOLUME paths of the image that a group runs with a template, if a node knows them.
+func (h *Handlers) DeclaredVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool) {
+	if h.deps.Images == nil || t.Driver != fsm.DriverDocker {
+		return nil, false
+	}
+	return h.deps.Images.ImageVolumes(ctx, group, t)
+}
+
+// CheckImageVolumes refuses a new group that would lose the files of a VOLUME with a stored version of its template.
+// It leaves a template that is absent, or out of the token's reach, to the command.
+func (h *Handlers) CheckImageVolumes(ctx context.Context, c *api.Call, s *fsm.State, g fsm.Group) error {
+	newest, exists := s.Templates.Get(g.Template)
+	if !exists || s.Groups.Has(g.Name) || c.CheckReach(fsm.KindTemplate, g.Template) != nil {
+		return nil
+	}
+	t, _ := s.TemplateAt(g.Template, cmp.Or(g.Version, newest.Version))
+	if t == nil {
+		return nil
+	}
+
+	declared := func() ([]string, bool) { return h.DeclaredVolumes(ctx, g.Name, t) }
+	return deploy.ImageVolumes{State: s, Groups: []fsm.Group{g}, Declared: declared}.Check(t)
 }

@@ -19,7 +19,7 @@ import (
 func (d *Driver) fillVolumes(ctx context.Context, s driver.Spec, img image, who runAs) ([]driver.Volume, error) {
 	volumes := slices.Clone(s.Mounts.Volumes)
 	for k, v := range volumes {
-		if v.New == nil || (v.SeedDir == "" && !settingsOf(s).ImageDefaults) {
+		if v.New == nil || (v.SeedDir == "" && !startsAsImage(s, v)) {
 			continue
 		}
 
@@ -33,6 +33,11 @@ func (d *Driver) fillVolumes(ctx context.Context, s driver.Spec, img image, who 
 		volumes[k].KnownEmpty = false
 	}
 	return volumes, nil
+}
+
+// startsAsImage reports whether a new volume gets the image's files and mode. One that stands in for the engine's own does.
+func startsAsImage(s driver.Spec, v driver.Volume) bool {
+	return settingsOf(s).ImageDefaults || fsm.IsImageVolume(v.Name, v.Path)
 }
 
 func (d *Driver) fillOf(ctx context.Context, v driver.Volume, img image, who runAs) (driver.Fill, error) {

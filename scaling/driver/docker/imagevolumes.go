@@ -83,18 +83,23 @@ func cleanPaths(declared map[string]struct{}) (paths []string) {
 	return paths[:min(len(paths), maxImageVolumes)]
 }
 
-// anonymousVolumes returns the VOLUME paths at which the engine would make a volume that is deleted with the container.
+// anonymousVolumes returns the VOLUME paths at which the engine would make a volume that is deleted with the container,
+// except those that are called temporary.
 func anonymousVolumes(s driver.Spec, img image) []string {
-	return slices.DeleteFunc(img.volumes(), func(at string) bool { return slices.Contains(s.MountPaths, at) || fsm.IsReservedMountPath(at) })
+	covered := slices.Concat(s.MountPaths, settingsOf(s).TemporaryPaths)
+	return slices.DeleteFunc(img.volumes(), func(at string) bool { return slices.Contains(covered, at) || fsm.IsReservedMountPath(at) })
 }
 
-// checkAnonymousVolumes enforces [fsm.Container.RequireVolumes]. A copy from a backup lacks the volumes of other groups, and is thrown away.
+// checkAnonymousVolumes enforces [fsm.Container.RequireVolumes] and [fsm.Group.KeepsImageVolumes].
+// A copy from a backup lacks the volumes of other groups, and is thrown away.
 func checkAnonymousVolumes(s driver.Spec, img image) error {
 	paths := anonymousVolumes(s, img)
-	if len(paths) == 0 || !settingsOf(s).RequireVolumes || s.Isolated {
+	isRequired := settingsOf(s).RequireVolumes || s.KeepsImageVolumes
+	if len(paths) == 0 || !isRequired || s.Isolated {
 		return nil
 	}
-	return fsm.Errorf(fsm.Invalid, "image", "", "declares VOLUME %.100q, whose files would be lost with the container; apply the Compose file again, or mount a volume there", paths[0])
+	return fsm.Errorf(fsm.Invalid, "image", "", "declares VOLUME %.100q, whose files would be lost with the container; "+
+		"deploy or apply again to add a volume, or call the path temporary: %s", paths[0], settingsOf(s).TemporaryFlags(paths...))
 }
 
 func (d *Driver) warnOfAnonymousVolumes(s driver.Spec, img image) {

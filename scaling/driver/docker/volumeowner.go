@@ -66,7 +66,7 @@ func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who 
 		case !v.IsEmpty():
 			err = checkAccess(v, info, user, who.isReplaced && !v.ReadOnly)
 		case user.uid == 0:
-			openToAll(v, info, settingsOf(s).ImageDefaults)
+			openToAll(v, info, startsAsImage(s, v))
 		default:
 			err = d.giveVolume(ctx, img, v, info, user)
 		}

@@ -150,6 +150,11 @@ func TestRequireVolumesRefusesAnAnonymousVolume(t *testing.T) {
 		n.refuses(t, s, fsm.Invalid, `VOLUME "/var/data"`)
 	}
 
+	ofGroup := driver.Spec{ID: "db", Group: "web", Term: 1, ArtifactDir: s.ArtifactDir, KeepsImageVolumes: true}
+	n.refuses(t, ofGroup, fsm.Invalid, "--temporary-path /var/data")
+	ofGroup.Container = &fsm.Container{TemporaryPaths: []string{"/var/data"}}
+	must(t, n.Prefetch(t.Context(), ofGroup))
+
 	s.Container.Tmpfs, s.MountPaths = []fsm.Tmpfs{{Path: "/var/data"}}, []string{"/var/data"}
 	must(t, n.Prefetch(t.Context(), s))
 	n.run(t, s)

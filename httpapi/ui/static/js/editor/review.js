@@ -16,7 +16,7 @@ import { sentence } from '../words.js'
  * @typedef {{ kind: string, name: string }} Ref
  * @typedef {Ref & {
  *   result: string, changes?: Difference[], consequences?: string[], review?: string, reshards?: boolean, unlaunchable?: string,
- *   image?: { unmountedVolumes?: string[] },
+ *   image?: { unmountedVolumes?: string[], blocksLaunch?: boolean },
  * }} PlanItem
  * @typedef {PlanItem & { isUnseen: boolean, theirs: Difference[] }} Item
  * @typedef {{ message: string, hint?: string, errors?: { field: string, message: string }[] }} Problem
@@ -73,7 +73,7 @@ function risksOf({ review: reason, isUnseen, theirs, wasDeleted }) {
 function planItem(item) {
   const warnings = [
     item.unlaunchable && `No node may launch it: ${item.unlaunchable}`,
-    ...(item.image?.unmountedVolumes ?? []).map(path => `The image declares VOLUME ${path}, but no volume is mounted there, so its files are deleted with each instance.`),
+    ...(item.image?.unmountedVolumes ?? []).map(path => `The image declares VOLUME ${path}, but no volume is mounted there, so ${item.image?.blocksLaunch ? 'no instance can start' : 'its files are deleted with each instance'}.`),
     ...risksOf(item),
   ]
   const others = differences(item.theirs)

@@ -63,6 +63,7 @@ const fieldsOf = draft => [
   ...draft.refused && draft.refused === draft.name ? [adopt(draft.name)] : [],
   ...variableFields(draft),
   { name: 'healthCheck.path', flag: 'check-http', label: 'Path of the HTTP health check', input: { placeholder: 'none' }, rare: true },
+  { name: 'temporary', label: 'Temporary paths of the image’s VOLUME, with spaces between them', input: { placeholder: 'none', pattern: ' *(/\\S* *)*', title: 'Absolute paths in the container' }, rare: true },
   registrySecret(draft.registrySecret),
   ...RESOURCES.map(field => ({ ...field, rare: true })),
 ]
@@ -95,12 +96,15 @@ function requestOf({ draft, filled, changed, condition }) {
   const template = { ...patchOf(draft, ofTemplate), ...variables.patch }
   if (template.healthCheck) template.healthCheck.type = 'http'
   if (draft.volume) template.volumes = [{ name: 'data', path: draft.volume }]
+  /** @type {string[]} */
+  const temporaryPaths = draft.temporary?.match(/\S+/g) ?? []
+  if (temporaryPaths.length) template.container = { ...template.container, temporaryPaths }
 
   return {
     method: 'POST', path: `/v1/groups/${name}/deploy?${query}`, headers: condition,
     body: { template, group: { minSize, service } },
     cli: ['deploy', name, ...flagsOf(draft, ofTemplate), '--min', minSize, ...flags, ...draft.volume ? ['--volume', 'data:' + draft.volume] : [], ...variables.flags ?? [],
-      ...adopts ? ['--adopt-data'] : []],
+      ...temporaryPaths.flatMap(path => ['--temporary-path', path]), ...adopts ? ['--adopt-data'] : []],
   }
 }
 
