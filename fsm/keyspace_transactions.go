@@ -1,6 +1,9 @@
 package fsm
 
-import "cmp"
+import (
+	"cmp"
+	"fmt"
+)
 
 // DefaultKeyspace is the keyspace of Redis clients that name none. Their first command creates it.
 const DefaultKeyspace = "default"
@@ -50,4 +53,14 @@ func (k *Keyspace) ReshardWarnings(to Layout) []string {
 			"or give up atomicity: paceline keyspace update "+k.Name+" --transactions per-shard")
 	}
 	return warnings
+}
+
+// SpreadHint returns a clause for the end of a hint that advises more nodes; "" if those can share the keyspace as it is.
+func (k *Keyspace) SpreadHint() string {
+	canSpread := k.ServesRedis() && !k.Multi() && k.Strategy == ByHash
+	if k.Shards != 1 || !canSpread {
+		return ""
+	}
+	return fmt.Sprintf("; keyspace %s has one shard, so more nodes help only after `paceline keyspace reshard %[1]s --shards %d`, "+
+		"and then its Redis transactions need {tags} or --transactions per-shard", k.Name, usualShards)
 }

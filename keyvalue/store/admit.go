@@ -154,7 +154,7 @@ func (e *engine) errFull(s *shard, store uint64) error {
 		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest.Name, mebibytes(most))
 	}
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has reached its memory limit of %d MiB for keys and values%s", e.estimate(store).Limit>>20, share).
-		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`%s", largest.Name, e.hook.memoryHint(largest))
+		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`%s%s", largest.Name, e.hook.memoryHint(largest), largest.SpreadHint())
 }
 
 func (s *shard) isAtQuota() bool {

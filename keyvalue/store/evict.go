@@ -97,13 +97,37 @@ func (v *eviction) evict(s *shard) (more bool) {
 	if s.eviction() == fsm.EvictVolatileTTL {
 		s.Items().ScanExpiring(take)
 	} else {
-		s.Items().ScanAround(rand.IntN, take)
+		s.scanRandomly(take)
 	}
 
 	v.engine.writeDeletions(s, &d)
 	v.owed = min(0, v.owed-float64(d.freed)) // what is left is no other shard's debt
 	s.account.keyspace.evicted.Add(int64(len(d.list)))
 	return d.isFull()
+}
+
+// scanRandomly yields each value once, each from a new random location, because neighboring keys often belong to one user.
+// Once most picks hit a value that it has yielded, it yields the rest in order.
+func (s *shard) scanRandomly(yield func(item) bool) {
+	seen := map[string]bool{}
+	more := true
+	visit := func(value item) bool {
+		if !seen[value.Key] {
+			seen[value.Key] = true
+			more = yield(value)
+		}
+		return more
+	}
+
+	for picks := 0; more && picks <= 2*len(seen); picks++ {
+		s.Items().ScanAround(rand.IntN, func(value item) bool {
+			visit(value)
+			return false
+		})
+	}
+	if more {
+		s.Items().ScanAround(rand.IntN, visit)
+	}
 }
 
 // awaitEviction lets a write wait while its shard has no capacity, and eviction is about to make some. It reports

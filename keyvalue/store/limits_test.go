@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -306,6 +307,44 @@ func TestEviction(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRandomEvictionSpreadsOverOneShard(t *testing.T) {
+	k := fsm.Keyspace{Name: "orders", Shards: 1, InMemory: true, Eviction: fsm.EvictAllKeysRandom}
+	withLimits(t, k, []int64{0}, func(t *testing.T, w limited) {
+		const keys = 256
+		key := func(n int) string { return fmt.Sprintf("%03d", n) }
+		for n := range keys {
+			if err := w.put("orders", key(n), value16K, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		k.QuotaMiB = 3 // a third has to go
+		w.Must(fsm.PutKeyspace{Keyspace: k})
+		pass(5 * time.Second)
+
+		gaps := 0
+		for n := range keys - 1 {
+			if w.has("orders", key(n)) && !w.has("orders", key(n+1)) {
+				gaps++
+			}
+		}
+		if gaps < 15 {
+			t.Errorf("the evicted keys are in %d runs; the usage is %+v", gaps, w.usage("orders"))
+		}
+	})
+}
+
+func TestAFullShardSuggestsAReshard(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: 1}, []int64{mib}, func(_ *testing.T, w limited) {
+		w.fill("orders", "keyspace orders takes")
+
+		err := w.put("orders", "more", value16K, 0)
+		if e, ok := errors.AsType[*fsm.Error](err); !ok || !strings.Contains(e.Hint, "paceline keyspace reshard orders --shards 1024") {
+			t.Errorf("%#v", err)
+		}
+	})
 }
 
 func TestVolatileEvictionSparesLastingKeys(t *testing.T) {

@@ -291,7 +291,7 @@ func nodeCondition(d *diagnosis) {
 			isOfMemory := kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull
 			if k := d.largestKeyspace(d.KeyMemory[n.name].ByKeyspace); isOfMemory && k != nil {
 				message += "; keyspace " + k.Name + " takes the most"
-				hint += durablekeys.MemoryHint(k.Keyspace)
+				hint += durablekeys.MemoryHint(k.Keyspace) + k.SpreadHint()
 			}
 			d.report(n.name, since, hint, "node %s: %s", n.name, message)
 		}

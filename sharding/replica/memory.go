@@ -73,14 +73,12 @@ func (v items) ScanAround(pick func(n int) int, yield func(item) bool) {
 
 	first := t.keys.Sample(pick).Key()
 	more := true
-	visit := func(e item) bool {
-		more = e.Deleted || yield(e)
+	t.keys.AscendValues(first, func(r keytree.Ref) bool {
+		more = yield(unpack(r))
 		return more
-	}
-
-	t.ascend(first, visit)
+	})
 	if more {
-		t.ascend("", func(e item) bool { return e.Key != first && visit(e) })
+		t.keys.AscendValues("", func(r keytree.Ref) bool { return r.Key() < first && yield(unpack(r)) })
 	}
 }
 
