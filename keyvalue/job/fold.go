@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/keyvalue/store"
@@ -82,9 +83,11 @@ func (f *folder) extract(value string) (number float64, group string, _ *flaw) {
 		return 0, "", &flaw{reason: "it is not JSON"}
 	}
 
-	found := f.doc.find(f.value)
-	if s.Reduce != Count || found == nil { // a count accepts any type
-		var bad *flaw
+	found, bad := f.doc.find(f.value)
+	if bad != nil {
+		return 0, "", bad
+	}
+	if s.Reduce != Count || found == nil { // a count accepts any type, also null
 		if number, bad = numberOf(found, cmp.Or(s.Value, "the value")); bad != nil {
 			return 0, "", bad
 		}
@@ -93,11 +96,14 @@ func (f *folder) extract(value string) (number float64, group string, _ *flaw) {
 		return number, "", nil
 	}
 
-	group, bad := groupOf(f.doc.find(f.by), s.By)
+	if found, bad = f.doc.find(f.by); bad != nil {
+		return 0, "", bad
+	}
+	group, bad = groupOf(found, s.By)
 	return number, group, bad
 }
 
-var kindNames = map[jsontext.Kind]string{'"': "a string", 't': "a boolean", 'f': "a boolean", '{': "an object", '[': "a list"}
+var kindNames = map[jsontext.Kind]string{'"': "a string", '0': "a number", 't': "a boolean", 'f': "a boolean", '{': "an object", '[': "a list"}
 
 // absence returns the flaw of a field that is missing or null; nil for any other.
 func absence(v jsontext.Value, field string) *flaw {
@@ -159,19 +165,40 @@ func (d *document) read(text string) bool {
 	return jsontext.Value(d.raw).IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 }
 
-// find returns what a path leads to; nil for nothing. It is valid until the next call.
-func (d *document) find(path []string) jsontext.Value {
+// find returns what a path leads to; nil for nothing. It is valid until the next call. A value on the way that cannot have
+// the next member, such as JSON inside a string, is a flaw.
+func (d *document) find(path []string) (jsontext.Value, *flaw) {
 	d.dec.Reset(bytes.NewBuffer(d.raw), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	for _, name := range path {
+	for depth, name := range path {
+		// A keyspace may have counters and names beside its objects.
+		isOtherKindOfValue := depth == 0 && !bytes.HasPrefix(d.raw, []byte(`"{`))
+		if kind := d.dec.PeekKind(); !mayHave(kind, name) && !isOtherKindOfValue {
+			return nil, &flaw{reason: fieldName(path[:depth]) + " is " + kindNames[kind] + ", not an object"}
+		}
 		if !d.enter(name) {
-			return nil
+			return nil, nil
 		}
 	}
+
 	v, err := d.dec.ReadValue()
 	if err != nil { // the path leads behind the end of a list
-		return nil
+		return nil, nil
 	}
-	return v
+	return v, nil
+}
+
+// mayHave reports whether a kind of value is right for a path that continues with a name. Null counts as absent.
+func mayHave(kind jsontext.Kind, name string) bool {
+	isIndex := strings.Trim(name, "0123456789") == ""
+	return kind == '{' || kind == 'n' || (kind == '[' && isIndex)
+}
+
+func fieldName(path []string) string {
+	var pointer jsontext.Pointer
+	for _, name := range path {
+		pointer = pointer.AppendToken(name)
+	}
+	return cmp.Or(string(pointer), "the value")
 }
 
 // enter goes to a member of the object or list that comes next.

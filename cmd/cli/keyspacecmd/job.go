@@ -48,7 +48,7 @@ func jobRun(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = `Read every value whose key starts with --prefix and aggregate the values with --reduce. Each shard is read on its leader.
 --value and --by are JSON pointers into each value: /total selects the field total, /items/0/price the price of the first item.
-A value is skipped and counted if such a field is absent or null. A value of the wrong type fails the job.
+A value is skipped if such a field is absent or null, but count accepts a --value that is null. A value of the wrong type fails the job.
 With --group, the group's instances run the map step: each receives values as JSON lines in a POST to --path and responds with JSON.
 
 The job is canceled when the command exits. --timeout limits how long it may run (default 10m).`
@@ -61,7 +61,7 @@ The job is canceled when the command exits. --timeout limits how long it may run
 	f.IntVar(&job.Limit, "limit", 0, "number of results for --reduce top (default 10)")
 	f.StringVar(&job.Map.Group, "group", "", "group whose instances run the map step")
 	f.StringVar(&job.Map.Path, "path", "", "HTTP path on the instances that receives the values, such as /words")
-	f.IntVar(&job.Parallel, "parallel", 0, "number of tasks sent to the instances concurrently (default 8)")
+	f.IntVar(&job.Parallel, "parallel", 0, "number of tasks sent to the instances concurrently, at most one for each shard (default 8)")
 	for flag, path := range map[string]string{
 		"prefix": "prefix", "value": "map.value", "by": "map.by", "reduce": "reduce", "limit": "limit", "group": "map.group", "path": "map.path", "parallel": "parallel",
 		"skip-invalid": "skipInvalid",
