@@ -53,10 +53,7 @@ func kvImport(env *command.Env) *cobra.Command {
 
 // importKeys checks the input if it is a file, writes its entries, and reports the counts.
 func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Reader) error {
-	if err := command.CheckFirst(in, func() error { return checkImport(ctx, in, m.input) }); err != nil {
-		return err
-	}
-	entries, err := openImport(in, m.input)
+	entries, err := openChecked(ctx, in, m.input)
 	if err != nil {
 		return err
 	}
@@ -80,12 +77,34 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 			"then fix the input, and run the same command again", m.progress())
 		return err
 	}
+	if errors.Is(err, kvfile.ErrTooManyKeys) { // another run would stop at the same line
+		out.Notef("%s; the remaining lines need an import of their own", m.progress())
+		return err
+	}
 	if err != nil {
 		out.Notef("%s; fix the error and run the same command again to import the rest", m.progress())
 		return err
 	}
 	m.printNotes(out.Stderr)
 	return out.Say("%s", m.progress())
+}
+
+// openChecked is [openImport] after a first pass over the input, if that is a file.
+func openChecked(ctx context.Context, in io.Reader, name string) (*kvfile.Reader, error) {
+	isChecked := false
+	err := command.CheckFirst(in, func() error {
+		isChecked = true
+		return checkImport(ctx, in, name)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	entries, err := openImport(in, name)
+	if err == nil && isChecked {
+		entries.SkipRepeatCheck()
+	}
+	return entries, err
 }
 
 // openImport returns a reader of an export's entries. It refuses a backup.

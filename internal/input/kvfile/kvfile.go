@@ -44,17 +44,22 @@ type Entry struct {
 type Reader struct {
 	name    string
 	scanner *scanner
-	seen    seenKeys
+	seen    *seenKeys // nil if repeated keys are not looked for
 
 	hasObjects bool
 	isInExport bool
-	keys       int // since the last end mark
+	// isInFirstExport is set inside an export that begins the input. An export has no key twice.
+	isInFirstExport bool
+	keys            int // since the last end mark
 }
 
 // NewReader reads r, which errors call by its name.
 func NewReader(r io.Reader, name string) *Reader {
 	return &Reader{name: name, scanner: newScanner(r, name), seen: newSeenKeys()}
 }
+
+// SkipRepeatCheck saves the memory for the keys of an input that another reader has checked.
+func (r *Reader) SkipRepeatCheck() { r.seen = nil }
 
 // Next returns the next entry, io.EOF, or a [textfile.Error].
 func (r *Reader) Next() (Entry, error) {
@@ -70,6 +75,7 @@ func (r *Reader) Next() (Entry, error) {
 			return Entry{}, err
 		}
 
+		isFirst := !r.hasObjects
 		r.hasObjects = true
 		if !o.has[fieldExport] {
 			return r.entry(o)
@@ -77,6 +83,7 @@ func (r *Reader) Next() (Entry, error) {
 		if err := r.mark(o); err != nil {
 			return Entry{}, err
 		}
+		r.isInFirstExport = isFirst && r.isInExport
 	}
 }
 
@@ -144,8 +151,10 @@ func (r *Reader) entry(o *object) (Entry, error) {
 		}
 	}
 
-	if err := r.seen.add(r.name, e); err != nil {
-		return Entry{}, err
+	if r.seen != nil {
+		if err := r.seen.add(r.name, e, r.isInFirstExport); err != nil {
+			return Entry{}, err
+		}
 	}
 	r.keys++
 	return e, nil

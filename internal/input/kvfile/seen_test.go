@@ -2,6 +2,7 @@ package kvfile_test
 
 import (
 	"errors"
+	"io"
 	"strings"
 	"testing"
 
@@ -26,12 +27,32 @@ func TestRepeatedKeys(t *testing.T) {
 }
 
 func TestTooManyKeysToCheck(t *testing.T) {
-	r := kvfile.NewReader(strings.NewReader(`{"key":"a","value":""} {"key":"b","value":""}`), "f")
-	r.LimitKeys(1)
-	if _, err := r.Next(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := r.Next(); err == nil || !strings.Contains(err.Error(), "import it in parts") {
-		t.Errorf("the key beyond the limit: %v", err)
+	const a, b, c = `{"key":"a","value":""}`, `{"key":"b","value":""}`, `{"key":"c","value":""}`
+	const begin, end = `{"export":"begin"}`, `{"export":"end","keys":2}`
+	for name, row := range map[string]struct {
+		input     string
+		isChecked bool
+		want      error
+	}{
+		"without marks":          {input: a + b, want: kvfile.ErrTooManyKeys},
+		"one export":             {input: begin + a + b + end, want: io.EOF},
+		"a key before an export": {input: a + begin + b + end, want: kvfile.ErrTooManyKeys},
+		"a key after an export":  {input: begin + a + b + end + b, want: kvfile.ErrTooManyKeys},
+		"two exports":            {input: begin + a + b + end + begin + b + c + end, want: kvfile.ErrTooManyKeys},
+		"checked before":         {input: a + b, isChecked: true, want: io.EOF},
+	} {
+		r := kvfile.NewReader(strings.NewReader(row.input), "f")
+		r.LimitKeys(1)
+		if row.isChecked {
+			r.SkipRepeatCheck()
+		}
+
+		var err error
+		for err == nil {
+			_, err = r.Next()
+		}
+		if !errors.Is(err, row.want) {
+			t.Errorf("%s: %v, want %v", name, err, row.want)
+		}
 	}
 }
