@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/keyvalue/store"
@@ -13,11 +14,21 @@ import (
 
 // crossSlot returns the error for keys that must be in one shard, whatever the keyspace's setting.
 func crossSlot(k *fsm.Keyspace) string {
-	text := "CROSSSLOT Keys in request don't hash to the same slot, so nothing was executed; "
+	var remedies []string
 	if k.Strategy == fsm.ByHash {
-		text += "give them a common {tag}, or "
+		remedies = append(remedies, "give them a common {tag}")
 	}
-	return text + "use one shard: paceline keyspace reshard " + k.Name + " --shards 1"
+
+	oneShard := "use one shard: paceline keyspace reshard " + k.Name + " --shards 1"
+	switch {
+	case k.Multi(): // it cannot be resharded
+		remedies = append(remedies, "use a keyspace with one shard and --replication primary")
+	case k.Strategy == fsm.ByDirectory: // its entries name other shards
+		remedies = append(remedies, oneShard+" --strategy hash")
+	default:
+		remedies = append(remedies, oneShard)
+	}
+	return "CROSSSLOT Keys in request don't hash to the same slot, so nothing was executed; " + strings.Join(remedies, ", or ")
 }
 
 // notAtomic returns the error for a transaction or an MSET that would run if the keyspace opted out.

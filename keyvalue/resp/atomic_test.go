@@ -90,6 +90,20 @@ func TestWhatCannotBeAtomicIsRefused(t *testing.T) {
 	}
 }
 
+func TestTheRemedyFitsTheKeyspace(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		p.world.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "default", Shards: 4, Strategy: fsm.ByDirectory, Directory: map[string]int{"a": 0, "b": 3}}})
+		client := newPeer(p.dial("a", p.plain))
+		client.do(t, "MSET a 1 b 1", "-CROSSSLOT …paceline keyspace reshard default --shards 1 --strategy hash;…")
+
+		k, _ := p.world.State().Keyspaces.Get("default")
+		p.world.Reshard("default", k.CompleteLayout(fsm.Layout{Shards: 1, Strategy: fsm.ByHash}))
+		client.do(t, "MSET a 1 b 1", "+OK")
+
+		client.do(t, "AUTH carts x | RENAME a b", "+OK", "-CROSSSLOT …common {tag}, or use a keyspace with one shard and --replication primary")
+	})
+}
+
 func optOut(p *ports) {
 	p.world.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "default", Transactions: fsm.PerShard}})
 }

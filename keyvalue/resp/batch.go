@@ -14,6 +14,8 @@ import (
 type batch struct {
 	commands []store.Command
 	parts    []part // what their answers belong to
+	// repeatable has the keys of the MGETs that may be too large for one response.
+	repeatable map[string]bool
 }
 
 // part is a command of the client that waits for the answers of a part of the batch.
@@ -49,6 +51,7 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 	if isScript(cmd.name) {
 		c.s.cfg.Commands.scripts.remember(args[1])
 	}
+	c.keepOrder(ctx, cmd, keys)
 	if refusal := c.batch.add(k, cmd, args, keys, shards); refusal != "" {
 		c.refuse(ctx, "%s", refusal)
 	}
@@ -133,12 +136,13 @@ func (c *client) flush(ctx context.Context) {
 		return
 	}
 	answers := c.execute(ctx, c.batch.commands)
+	c.repeatLargeReads(ctx, c.batch.commands, answers)
 	for _, p := range c.batch.parts {
 		c.respond(p, answers[:p.commands])
 		answers = answers[p.commands:]
 	}
 	clear(c.batch.commands) // or an idle connection keeps its last values
-	c.batch = batch{c.batch.commands[:0], c.batch.parts[:0]}
+	c.batch = batch{commands: c.batch.commands[:0], parts: c.batch.parts[:0]}
 }
 
 // respond makes the response to a command from the answers of its shards.

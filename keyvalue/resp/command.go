@@ -38,6 +38,8 @@ type exec struct {
 
 	few   [4]string       // room for args
 	named map[string]bool // the keys of a script
+
+	bookmarks *bookmarks
 }
 
 // execs spares each command an allocation.
@@ -60,10 +62,13 @@ var commands = func() map[string]*command {
 }()
 
 // Commands carries out commands at the leaders of shards.
-type Commands struct{ scripts *scripts }
+type Commands struct {
+	scripts   *scripts
+	bookmarks *bookmarks
+}
 
 // NewCommands returns what a store needs for the clients of Redis.
-func NewCommands() *Commands { return &Commands{newScripts()} }
+func NewCommands() *Commands { return &Commands{newScripts(), newBookmarks()} }
 
 // Apply implements [store.Commands].
 func (c *Commands) Apply(tx *store.Tx, text string) []byte {
@@ -71,6 +76,7 @@ func (c *Commands) Apply(tx *store.Tx, text string) []byte {
 	defer x.release()
 
 	x.Tx = tx
+	x.bookmarks = c.bookmarks
 	x.args = x.few[:0]
 	for rest := text; len(rest) > 0; {
 		size, n := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))

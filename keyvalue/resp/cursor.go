@@ -14,14 +14,33 @@ func positionsPerShard(k *fsm.Keyspace) int64 {
 	return int64(cursorPositions / k.Shards)
 }
 
-func cursorAt(k *fsm.Keyspace, shard int) int64 {
-	return int64(k.Generation)*cursorPositions + int64(shard)*positionsPerShard(k)
+// inShardCursor marks a cursor that points into a shard. The rest of it is a bookmark's number times cursorPositions, plus the
+// shard. It stays below 2^53, because JavaScript clients keep a cursor in a float.
+const inShardCursor = 1 << 52
+
+// scanPosition is where a scan continues. Its shard is the number of shards if none is left.
+type scanPosition struct {
+	shard    int
+	bookmark int64 // 0 for the shard's first key
 }
 
-// shardAtCursor returns the shard at which a scan goes on; the number of shards if none is left.
-func shardAtCursor(k *fsm.Keyspace, cursor int64) int {
-	if uint64(cursor/cursorPositions) != k.Generation {
+func (p scanPosition) cursor(k *fsm.Keyspace) int64 {
+	switch {
+	case p.shard == k.Shards:
 		return 0
+	case p.bookmark != 0:
+		return inShardCursor + p.bookmark*cursorPositions + int64(p.shard)
 	}
-	return min(int(cursor%cursorPositions/positionsPerShard(k)), k.Shards)
+	return int64(k.Generation)*cursorPositions + int64(p.shard)*positionsPerShard(k)
+}
+
+func positionOf(k *fsm.Keyspace, cursor int64) scanPosition {
+	position, rest := cursor%cursorPositions, cursor/cursorPositions
+	switch {
+	case cursor >= inShardCursor && position < int64(k.Shards):
+		return scanPosition{shard: int(position), bookmark: rest % bookmarkIDs}
+	case uint64(rest) == k.Generation:
+		return scanPosition{shard: min(int(position/positionsPerShard(k)), k.Shards)}
+	}
+	return scanPosition{}
 }

@@ -118,6 +118,9 @@ func TestFlushThatFails(t *testing.T) {
 					if !command.Reads && c.fails(round, command.Shard) {
 						return refused
 					}
+					if command.Shard == 0 && round == 1 { // a page of tombstones, so that there is a second round
+						return &store.Answer{Text: []byte(":0\r\n$1\r\nk\r\n")}
+					}
 					return nil
 				}
 				exchange(t, p, "FLUSHDB\nDBSIZE", c.want)

@@ -14,13 +14,13 @@ import (
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
-// One step of FLUSHDB, KEYS or SCAN visits so many keys of a shard, with so many bytes.
+// One step of FLUSHDB, KEYS or SCAN visits so many keys of a shard, with so many bytes. Deleted keys count too.
 const (
 	maxVisited      = 10_000
 	maxVisitedBytes = 1 << 20
 )
 
-// maxListedBytes bounds the keys in a response to KEYS or SCAN. It is checked after each step.
+// maxListedBytes bounds the response to KEYS or MGET. It is checked after each step.
 const maxListedBytes = 256 << 20
 
 // shardCommands work on a whole shard. Clients do not know them.
@@ -30,46 +30,99 @@ var shardCommands = []command{
 	{name: "shard.flush", run: shardFlush},
 }
 
-// shardKeys responds to `shard.keys PATTERN FROM` with the list of the matching keys from a key on. If it has stopped before
-// the end of the shard, the next key follows the list. Without FROM, as release 0.8.0 sends it, it does not stop.
-func shardKeys(x *exec) {
-	isPaged := len(x.args) > 1
-	from := ""
-	if isPaged {
-		from = x.args[1]
-	}
-
-	var list, next []byte
-	found, visited, bytes := 0, 0, 0
-	x.Scan(from, func(e *store.Entry) bool {
-		isFull := visited >= maxVisited || bytes >= maxVisitedBytes
-		if isPaged && isFull {
-			next = redcon.AppendBulkString(nil, e.Key)
+// page returns the live keys that one step finds from a key on, and the key at which the next step begins; "" at the shard's end.
+func (x *exec) page(from string) (keys []string, next string) {
+	visited, bytes := 0, 0
+	x.ScanKeys(from, func(key string, isLive bool) bool {
+		if visited >= maxVisited || bytes >= maxVisitedBytes {
+			next = key
 			return false
 		}
 
 		visited++
-		bytes += len(e.Key)
-		if matches(x.args[0], e.Key) {
-			found++
-			list = redcon.AppendBulkString(list, e.Key)
+		bytes += len(key)
+		if isLive {
+			keys = append(keys, key)
 		}
 		return true
 	})
-	x.out = slices.Concat(redcon.AppendArray(x.out, found), list, next)
+	return keys, next
 }
 
+// shardKeys responds with a list of the matching keys. If the shard has more, the place to continue follows the list.
+//
+//	shard.keys PATTERN                → all keys, as release 0.8.0 expects; its leaders ignore the other arguments
+//	shard.keys PATTERN KEY            → a page, and the next key
+//	shard.keys PATTERN BOOKMARK SCOPE → a page, and the next bookmark; nil if the bookmark is unknown
+func shardKeys(x *exec) {
+	switch len(x.args) {
+	case 1:
+		keys, next := x.page("")
+		for next != "" {
+			var more []string
+			more, next = x.page(next)
+			keys = append(keys, more...)
+		}
+		x.matching(keys)
+	case 2:
+		keys, next := x.page(x.args[1])
+		x.matching(keys)
+		if next != "" {
+			x.text(next)
+		}
+	default:
+		keysAtBookmark(x)
+	}
+}
+
+func keysAtBookmark(x *exec) {
+	number, _ := integer(x.args[1])
+	id := bookmarkID{scope: x.args[2], number: number}
+	from, isKnown := x.bookmarks.resume(id)
+	if !isKnown {
+		x.out = append(x.out, nullArray...)
+		return
+	}
+
+	keys, next := x.page(from)
+	x.matching(keys)
+	if next != "" {
+		x.int(x.bookmarks.add(id, next))
+	}
+}
+
+// matching responds with the keys that match the pattern in the first argument.
+func (x *exec) matching(keys []string) {
+	keys = slices.DeleteFunc(keys, func(key string) bool { return !matches(x.args[0], key) })
+	x.out = redcon.AppendArray(x.out, len(keys))
+	for _, key := range keys {
+		x.text(key)
+	}
+}
+
+// shardFlush deletes a page of keys, and responds with their number.
+//
+//	shard.flush     → the first page that has keys, as release 0.8.0 expects; it repeats this until the number is 0
+//	shard.flush KEY → the page from that key on; the next key follows the number, and is "" at the shard's end
 func shardFlush(x *exec) {
-	var keys []string
-	bytes := 0
-	x.Scan("", func(e *store.Entry) bool {
-		keys, bytes = append(keys, e.Key), bytes+len(e.Key)
-		return len(keys) < maxVisited && bytes < maxVisitedBytes
-	})
+	isPaged := len(x.args) > 0
+	from := ""
+	if isPaged {
+		from = x.args[0]
+	}
+
+	keys, next := x.page(from)
+	for !isPaged && len(keys) == 0 && next != "" {
+		keys, next = x.page(next)
+	}
 	for _, key := range keys {
 		x.Delete(key)
 	}
+
 	x.int(int64(len(keys)))
+	if isPaged {
+		x.text(next)
+	}
 }
 
 // shardRange returns the numbers of the shards from one up to, but without, another.
@@ -111,9 +164,10 @@ func (c *client) readShards(ctx context.Context, list []store.Command) ([][]byte
 }
 
 // inOneLayout repeats a read of several shards until the layout has stayed the same, and reports its failure to the client.
-func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error) {
+func (c *client) inOneLayout(ctx context.Context, read func(context.Context, *fsm.Keyspace) error) {
 	for k := c.row(ctx); k != nil; k = c.row(ctx) {
-		err := read(k)
+		err := read(ctx, k)
+		ctx = c.deadline.ctx // a read of many steps renews it
 		if errors.Is(err, errOutdated) {
 			continue
 		}
@@ -126,9 +180,9 @@ func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error
 }
 
 func (c *client) keys(ctx context.Context, args [][]byte) {
-	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		var found keyList
-		err := c.listKeys(ctx, k, shardRange(0, k.Shards), args[1], &found)
+	c.inOneLayout(ctx, func(_ context.Context, k *fsm.Keyspace) error {
+		var found bulkList
+		err := c.listKeys(k, shardRange(0, k.Shards), args[1], &found)
 		if err == nil {
 			c.out = found.appendTo(c.out)
 		}
@@ -136,19 +190,19 @@ func (c *client) keys(ctx context.Context, args [][]byte) {
 	})
 }
 
-// keyList is the keys for a response to KEYS or SCAN.
-type keyList struct {
-	pages        [][]byte // encoded keys
+// bulkList is the keys or values of a response that is collected in steps.
+type bulkList struct {
+	pages        [][]byte // encoded
 	count, bytes int
 }
 
-func (l *keyList) add(page redcon.RESP) {
+func (l *bulkList) add(page redcon.RESP) {
 	l.pages = append(l.pages, page.Data)
 	l.count += page.Count
 	l.bytes += len(page.Data)
 }
 
-func (l *keyList) appendTo(b []byte) []byte {
+func (l *bulkList) appendTo(b []byte) []byte {
 	b = slices.Grow(redcon.AppendArray(b, l.count), l.bytes)
 	for _, page := range l.pages {
 		b = append(b, page...)
@@ -156,10 +210,10 @@ func (l *keyList) appendTo(b []byte) []byte {
 	return b
 }
 
-// listKeys adds the matching keys of some shards to a list. It reads a large shard in several steps.
-func (c *client) listKeys(ctx context.Context, k *fsm.Keyspace, shards []int, pattern []byte, found *keyList) error {
+// listKeys adds the matching keys of some shards to a list. It reads a large shard in several steps, each with its own deadline.
+func (c *client) listKeys(k *fsm.Keyspace, shards []int, pattern []byte, found *bulkList) error {
 	for steps := inShards(k, shards, "shard.keys", pattern, nil); len(steps) > 0; {
-		answers, err := c.readShards(ctx, steps)
+		answers, err := c.readShards(c.deadline.next(), steps)
 		if err != nil {
 			return err
 		}
@@ -173,7 +227,7 @@ func (c *client) listKeys(ctx context.Context, k *fsm.Keyspace, shards []int, pa
 			}
 		}
 		if found.bytes > maxListedBytes {
-			return fmt.Errorf("the matching keys take more than %d MiB; use a narrower pattern, or SCAN a keyspace with more shards", maxListedBytes>>20)
+			return fmt.Errorf("the matching keys take more than %d MiB; use a narrower pattern, or SCAN", maxListedBytes>>20)
 		}
 		steps = more
 	}
@@ -181,7 +235,7 @@ func (c *client) listKeys(ctx context.Context, k *fsm.Keyspace, shards []int, pa
 }
 
 func (c *client) size(ctx context.Context, _ [][]byte) {
-	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
+	c.inOneLayout(ctx, func(ctx context.Context, k *fsm.Keyspace) error {
 		answers, err := c.readShards(ctx, inShards(k, c.countedShards(ctx, k), "shard.size"))
 		if err == nil {
 			c.out = sum(c.out, answers)
@@ -201,16 +255,21 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 	}
 
 	hasDeleted := false
-	for more := true; more; {
-		answers := c.s.cfg.Store.Do(ctx, c.keyspace, inShards(k, shardRange(0, k.Shards), "shard.flush")...)
-		more = slices.ContainsFunc(answers, hasFlushedKeys)
-		hasDeleted = hasDeleted || more
+	for steps := firstFlushSteps(k); len(steps) > 0; {
+		answers := c.s.cfg.Store.Do(ctx, c.keyspace, steps...)
+		hasDeleted = hasDeleted || slices.ContainsFunc(answers, hasFlushedKeys)
+
+		var hasAdvanced bool
+		if steps, hasAdvanced = nextFlushSteps(k, steps, answers); hasAdvanced {
+			ctx = c.deadline.next()
+		}
 
 		if slices.ContainsFunc(answers, isOutdated) { // all shards of the next layout are flushed
 			var err error
-			k, err = c.s.cfg.Store.Keyspace(ctx, c.keyspace)
+			if k, err = c.s.cfg.Store.Keyspace(ctx, c.keyspace); err == nil {
+				steps = firstFlushSteps(k)
+			}
 			answers = append(slices.DeleteFunc(answers, isOutdated), store.Answer{Err: err})
-			more = true
 		}
 		if failure, found := gravestFailure(answers); found {
 			c.reportFailure(failure, hasDeleted)
@@ -220,63 +279,28 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 	c.out = redcon.AppendOK(c.out)
 }
 
-func hasFlushedKeys(a store.Answer) bool {
-	return hasSucceeded(a) && !bytes.Equal(a.Text, []byte(":0\r\n"))
+func firstFlushSteps(k *fsm.Keyspace) []store.Command {
+	return inShards(k, shardRange(0, k.Shards), "shard.flush", nil)
 }
 
-// scan answers with the keys of some shards, and with a cursor that names the next one. So every key that is there all
-// the time is found.
-func (c *client) scan(ctx context.Context, args [][]byte) {
-	cursor, ok := integer(string(args[1]))
-	if !ok || cursor < 0 {
-		c.fail("ERR invalid cursor")
-		return
-	}
-	pattern, count, strings := "*", int64(10), true
-	for rest := args[2:]; len(rest) > 0; rest = rest[2:] {
-		if len(rest) == 1 {
-			c.fail("ERR syntax error")
-			return
-		}
-		switch option := string(bytes.ToLower(rest[0])); option {
-		case "match":
-			pattern = string(rest[1])
-		case "type":
-			strings = bytes.EqualFold(rest[1], []byte("string"))
-		case "count":
-			if count, ok = integer(string(rest[1])); !ok {
-				c.fail("ERR value is not an integer or out of range")
-				return
-			}
-			if count < 1 {
-				c.fail("ERR syntax error")
-				return
-			}
-		default:
-			c.fail("ERR syntax error")
-			return
+// nextFlushSteps returns the steps for the shards that have more keys, and whether any of them begins at a later key.
+func nextFlushSteps(k *fsm.Keyspace, steps []store.Command, answers []store.Answer) (more []store.Command, hasAdvanced bool) {
+	for i, a := range answers {
+		end, _ := redcon.ReadNextRESP(a.Text)
+		_, next := redcon.ReadNextRESP(a.Text[end:])
+		switch {
+		case len(next.Data) > 0:
+			more = append(more, shardCommand(k, steps[i].Shard, "shard.flush", next.Data))
+			hasAdvanced = true
+		case !next.Exists() && hasFlushedKeys(a): // a leader of release 0.8.0 names no key
+			more = append(more, steps[i])
 		}
 	}
+	return more, hasAdvanced
+}
 
-	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		at := shardAtCursor(k, cursor)
-		var found keyList
-		for step := 1; at < k.Shards && int64(found.count) < count && strings; step = min(2*step, 64) {
-			to := min(at+step, k.Shards)
-			if err := c.listKeys(ctx, k, shardRange(at, to), []byte(pattern), &found); err != nil {
-				return err
-			}
-			at = to
-		}
-
-		next := int64(0)
-		if at < k.Shards && strings {
-			next = cursorAt(k, at)
-		}
-		c.out = redcon.AppendBulkInt(redcon.AppendArray(c.out, 2), next)
-		c.out = found.appendTo(c.out)
-		return nil
-	})
+func hasFlushedKeys(a store.Answer) bool {
+	return hasSucceeded(a) && !bytes.HasPrefix(a.Text, []byte(":0\r\n"))
 }
 
 // matches reports whether a text fits a pattern of Redis: with * for any characters, ? for one, [a-c] or [^x] for one

@@ -187,8 +187,8 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	defer in.large.end()
 	_ = c.check(ctx, "")
 	defer c.endSubscriptions()
-	limit := deadline{parent: context.WithoutCancel(ctx)}
-	defer limit.stop()
+	c.deadline.parent = context.WithoutCancel(ctx)
+	defer c.deadline.stop()
 
 	for !c.ends && ctx.Err() == nil {
 		if in.most = maxGreeting; c.rights != nil {
@@ -210,7 +210,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 			return err
 		}
 		c.isSingle = len(list) == 1 && in.done == in.have
-		c.serve(limit.next(), list)
+		c.serve(c.deadline.next(), list)
 		c.preventReplay(list, in.done < in.have)
 		if in.done == in.have { // as far as one can tell, the pipeline has ended
 			c.redirectedTo = c.redirectedTo[:0]
@@ -256,6 +256,7 @@ type client struct {
 	unsure   error     // the node cannot tell now whether it still is
 	ends     bool      // the connection is to be closed
 	out      []byte
+	deadline deadline
 
 	home            string // the keyspace of AUTH, which is database 0
 	database        int    // the number by which keyspace was selected
@@ -318,6 +319,7 @@ func (c *client) serve(ctx context.Context, list [][][]byte) {
 			break
 		}
 		c.do(ctx, args)
+		ctx = c.deadline.ctx // a command of many steps renews it
 	}
 	c.flush(ctx)
 }

@@ -3,8 +3,6 @@ package resp
 import (
 	"strings"
 
-	"github.com/tidwall/redcon"
-
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
@@ -32,16 +30,6 @@ var valueCommands = []command{
 	{name: "delifeq", arity: 3, first: 1, last: 1, step: 1, run: delIfEqual},
 	{name: "delex", arity: -2, first: 1, last: 1, step: 1, run: delEx},
 	{name: "paceline.fence", arity: 3, first: 1, last: 1, step: 1, reads: true, run: fence},
-}
-
-func mget(x *exec) {
-	x.out = redcon.AppendArray(x.out, len(x.args))
-	for _, key := range x.args {
-		if x.value(x.Get(key)); len(x.out) > store.MaxAnswer {
-			x.fail("ERR the values exceed %d bytes in total", store.MaxAnswer)
-			return
-		}
-	}
 }
 
 func strlen(x *exec) {

@@ -24,7 +24,7 @@ func (tx *Tx) Nested(step func(*Tx)) (written, grown int) {
 	return written, grown + written
 }
 
-// overlay is a shard with the writes of a transaction on top. Scans do not see those, as in [Tx.Scan].
+// overlay is a shard with the writes of a transaction on top. Scans do not see those, as in [Tx.ScanKeys].
 type overlay struct {
 	values
 	outer *Tx

@@ -186,22 +186,27 @@ func (tx *Tx) detach(requestBytes int) {
 // Cancel takes back what the request has written.
 func (tx *Tx) Cancel() { tx.writes, tx.places, tx.changed = nil, nil, false }
 
-// Count returns how many values the shard has.
+// maxDiscounted bounds the expired values that [Tx.Count] visits.
+const maxDiscounted = 100_000
+
+// Count returns how many values the shard has, including writes that are about to be committed. After a mass expiry,
+// it also counts some expired values until a sweep has deleted them.
 func (tx *Tx) Count() int {
-	if !tx.shard.Expiring() && tx.shard.Pending() == 0 {
-		return tx.shard.Values()
-	}
-	n := 0
-	tx.scanItems("", func(item) bool {
-		n++
-		return true
+	expired := 0
+	tx.shard.ScanExpiring(func(i item) bool {
+		if i.IsLive(tx.now) {
+			return false
+		}
+		expired++
+		return expired < maxDiscounted
 	})
-	return n
+	return tx.shard.Values() - expired
 }
 
-// Scan yields the values from a key on, in the order of the keys. It does not see what the request itself has written.
-func (tx *Tx) Scan(from string, yield func(*Entry) bool) {
-	tx.scanItems(from, func(i item) bool { return yield(replica.EntryOf(i, tx.loads)) && !tx.loads.IsSaturated() })
+// ScanKeys yields the keys from one on, in order. It includes deleted and expired keys, so that the caller can bound its
+// work. It does not see what the request itself has written.
+func (tx *Tx) ScanKeys(from string, yield func(key string, isLive bool) bool) {
+	tx.shard.ScanAll(from, func(i item) bool { return yield(i.Key, i.IsLive(tx.now)) })
 }
 
 func (tx *Tx) scanItems(from string, yield func(item) bool) {

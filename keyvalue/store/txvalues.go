@@ -8,10 +8,11 @@ type values interface {
 	Newest(key string) (item, bool)
 	Committed(key string) (item, bool)
 	Scan(from string, yield func(item) bool)
-	// Values counts those that may have expired, too, if Expiring is true. Pending is not 0 if some are not committed.
+	// ScanAll also yields deletions. ScanExpiring yields the newest values that expire, the soonest first.
+	ScanAll(from string, yield func(item) bool)
+	ScanExpiring(yield func(item) bool)
+	// Values counts the newest values, including those that have expired.
 	Values() int
-	Expiring() bool
-	Pending() (bytes int)
 }
 
 // ledValues implements values for a shard with a leader.
@@ -22,6 +23,10 @@ func (v ledValues) Newest(key string) (item, bool) { return v.Items().Newest(key
 func (v ledValues) Committed(key string) (item, bool) { return v.Items().Committed(key) }
 
 func (v ledValues) Scan(from string, yield func(item) bool) { v.Items().Scan(from, yield) }
+
+func (v ledValues) ScanAll(from string, yield func(item) bool) { v.Items().ScanAll(from, yield) }
+
+func (v ledValues) ScanExpiring(yield func(item) bool) { v.Items().ScanExpiring(yield) }
 
 // mergedValues implements values for a shard to which all replicas write. Those keep their values in memory.
 type mergedValues struct{ *merged }
@@ -40,4 +45,10 @@ func (v mergedValues) Scan(from string, yield func(item) bool) {
 	v.merged.Scan(from, func(e *Entry) bool { return yield(replica.ItemOf(e)) })
 }
 
-func (mergedValues) Pending() (bytes int) { return 0 }
+func (v mergedValues) ScanAll(from string, yield func(item) bool) {
+	v.merged.ScanAll(from, func(e *Entry) bool { return yield(replica.ItemOf(e)) })
+}
+
+func (v mergedValues) ScanExpiring(yield func(item) bool) {
+	v.merged.ScanExpiring(func(e *Entry) bool { return yield(replica.ItemOf(e)) })
+}

@@ -8,6 +8,8 @@ type Table interface {
 	Committed(key string) (Item, bool)
 	// Scan yields the committed values from a key on, in order.
 	Scan(from string, yield func(Item) bool)
+	// ScanAll also yields deletions. A key of which nothing is committed yet counts as deleted.
+	ScanAll(from string, yield func(Item) bool)
 	// ScanNewest also yields deletions, and items that may never be committed.
 	ScanNewest(from string, yield func(Item) bool)
 	// ScanNewestValues yields the newest values with a prefix. They are final once the entry restsOn is committed.

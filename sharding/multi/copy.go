@@ -288,9 +288,6 @@ func (c *Copy) Bytes() int { return c.bytes }
 // Values is how many there are, with those that have expired since.
 func (c *Copy) Values() int { return c.values }
 
-// Expiring reports whether any value may have expired.
-func (c *Copy) Expiring() bool { return c.keys.HasDeadlines() }
-
 // Newest returns the newest entry of a key; nil if there is none.
 func (c *Copy) Newest(key string) *replica.Entry {
 	if e := c.newest(key); e != nil {
@@ -302,6 +299,16 @@ func (c *Copy) Newest(key string) *replica.Entry {
 // Scan yields the values from a key on, in order.
 func (c *Copy) Scan(from string, yield func(*replica.Entry) bool) {
 	c.keys.Ascend(from, func(r keytree.Ref) bool { return r.Deleted() || yield(&unpack(r).Entry) })
+}
+
+// ScanAll is [Copy.Scan] with the deletions.
+func (c *Copy) ScanAll(from string, yield func(*replica.Entry) bool) {
+	c.keys.Ascend(from, func(r keytree.Ref) bool { return yield(&unpack(r).Entry) })
+}
+
+// ScanExpiring yields the values that have a time to live, the soonest to expire first.
+func (c *Copy) ScanExpiring(yield func(*replica.Entry) bool) {
+	c.keys.AscendDeadlines(keytree.Expiring, func(r keytree.Ref) bool { return yield(&unpack(r).Entry) })
 }
 
 // ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions. It returns their

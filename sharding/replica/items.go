@@ -59,6 +59,17 @@ func (v items) Scan(from string, yield func(item) bool) {
 	})
 }
 
+func (v items) ScanAll(from string, yield func(item) bool) {
+	t := v.r.table
+	t.ascend(from, func(newest item) bool {
+		i, exists := t.committed(newest, true)
+		if !exists {
+			i = item{Key: newest.Key, Deleted: true}
+		}
+		return yield(i)
+	})
+}
+
 func (v items) ScanNewest(from string, yield func(item) bool) { v.r.table.ascend(from, yield) }
 
 func (v items) ScanExpiring(yield func(item) bool) {
