@@ -68,11 +68,16 @@ func TestEveryDangerOnEveryRoute(t *testing.T) {
 		{"group shop", "service.internal", shopWith(`{"internal":{}}`), shopWith(`{"listeners":[{"port":8000}]}`), "make its internal service public"},
 		{"group shop", "service.basicAuthSecret", shopWith(`{"basicAuthSecret":"users"}`), shopWith(`{}`), "lose its password"},
 		{"group shop", "service.allowFrom", shopWith(`{"allowFrom":["192.0.2.1"]}`), shopWith(`{}`), "lose its list of allowed addresses"},
-		{"group shop", "service.listeners", shopWith(`{"listeners":[{"port":8000}]}`), shopWith(`{}`), "lose its listeners"},
+		{"group shop", "service.listeners", shopWith(`{"listeners":[{"port":8000}]}`), shopWith(`{}`), "lose the listener on port 8000"},
+		{"group shop", "service.listeners", shopWith(`{"listeners":[{"port":8000},{"port":5432,"protocol":"tcp"}]}`), shopWith(`{"listeners":[{"port":8000}]}`), "lose the listener on port 5432"},
+		{"group shop", "service.listeners", shopWith(`{"listeners":[{},{"port":8000}]}`), shopWith(`{"listeners":[{"port":8000}]}`), "lose the shared listener"},
 		{"group p-shop", "service.listeners", `{"template":"web","minSize":0,"maxSize":1,"project":"p"}`,
 			`{"template":"web","minSize":0,"maxSize":1,"project":"p","service":{}}`, "make a private port public"},
 		{"group shop", "service.hosts", shopWith(`{"hosts":["a.example.com","b.example.com"]}`), shopWith(`{` + site + `}`), "lose the host b.example.com"},
 		{"group shop", "service.pathPrefix", shopWith(`{"pathPrefix":"/shop"}`), shopWith(`{}`), "lose the path prefix /shop"},
+		{"group shop", "service.stripPathPrefix", shopWith(`{"pathPrefix":"/shop","stripPathPrefix":true}`), shopWith(`{"pathPrefix":"/shop"}`), "lose the stripping of its path prefix"},
+		{"group shop", "service.routeByShard.key", shopWith(`{"pathPrefix":"/shop","routeByShard":{"durable":true,"key":"path:2"}}`),
+			shopWith(`{"pathPrefix":"/shop","stripPathPrefix":true,"routeByShard":{"durable":true,"key":"path:2"}}`), "the data of other keys"},
 		{"group shop", "service.https", shopWith(`{` + site + `,"https":{"secret":"pem"}}`), shopWith(`{` + site + `}`), "lose HTTPS"},
 		{"group shop", "service.https.secret", shopWith(`{` + site + `,"https":{"secret":"pem"}}`), shopWith(`{` + site + `,"https":{"secret":"users"}}`), "lose the certificate in secret pem"},
 		{"group shop", "service.https.hsts", shopWith(`{` + site + `,"https":{"secret":"pem","hsts":"1h"}}`), shopWith(`{` + site + `,"https":{"secret":"pem"}}`), "lose HSTS"},
@@ -88,6 +93,7 @@ func TestEveryDangerOnEveryRoute(t *testing.T) {
 		{"keyspace cart-data", "alarmsPaused", `{"alarmsPaused":true}`, `{}`, "lose the pause of its alarms"},
 		{"backup-schedule a", "keep", `{` + nightly + `,"keep":9}`, `{` + nightly + `,"keep":2}`, "lose backups that it keeps now"},
 		{"backup-schedule a", "paused", `{` + nightly + `,"paused":true}`, `{` + nightly + `}`, "lose its pause"},
+		{"pool a", "max", `{` + pool + `}`, strings.Replace(`{`+pool+`}`, `"max":5`, `"max":2`, 1), "lose any machines above its lower max"},
 		{"pool a", "suspended", `{` + pool + `,"suspended":true}`, `{` + pool + `}`, "lose its suspension"},
 	}
 
@@ -165,8 +171,73 @@ func TestNoPatchConfirmsANewShardKey(t *testing.T) {
 	// The data outlives its route.
 	a.mustWrite("PUT", shopGroup, durableShop(""))
 	a.mustWrite("PATCH", shopGroup, `{"service":{"routeByShard":null}}`)
-	a.wantRefusal(text, "PATCH", shopGroup, patch)
+	a.wantRefusal("that its data was stored with, so requests could reach "+text, "PATCH", shopGroup, patch)
 	a.mustWrite("PATCH", shopGroup+confirm, patch)
+}
+
+func TestAStrippedPrefixIsPartOfAPathKey(t *testing.T) {
+	for _, c := range []struct {
+		key, patch string
+		isNewKey   bool
+	}{
+		{"path:2", `{"stripPathPrefix":false}`, true},
+		{"path:2", `{"pathPrefix":"/shop/eu"}`, true},
+		{"path:2", `{"pathPrefix":"/store"}`, false},
+		{"query:cart", `{"stripPathPrefix":false}`, false},
+	} {
+		a := newWithDurableCart(t)
+		a.mustWrite("PUT", shopGroup, shopWith(`{"pathPrefix":"/shop","stripPathPrefix":true,"routeByShard":{"durable":true,"key":"`+c.key+`"}}`))
+
+		path, patch := shopGroup, `{"service":`+c.patch+`}`
+		if c.isNewKey {
+			a.wantRefusal("a new shard key, so requests could reach the data of other keys", "PATCH", path, patch)
+			path += "?confirm=service.routeByShard.key"
+		}
+		a.mustWrite("PATCH", path, patch)
+	}
+}
+
+func TestEveryWriteOfAListedKindIsGuarded(t *testing.T) {
+	const namesItsChanges = "a merge names every field that it changes, and this kind has no side effects"
+	exemptions := map[string]string{
+		"POST /v1/apply":                        "the hash of its plan confirms it",
+		"POST /v1/acme":                         namesItsChanges,
+		"PATCH /v1/keyspaces/{keyspace}":        namesItsChanges,
+		"PATCH /v1/backup-schedules/{schedule}": namesItsChanges,
+		"PATCH /v1/pools/{pool}":                namesItsChanges,
+	}
+
+	// The fields that a route must let its caller confirm, by the type of its body.
+	guarded := map[reflect.Type][]string{
+		reflect.TypeFor[client.DeployRequest](): deploy.GuardedFields(fsm.KindGroup),
+		reflect.TypeFor[client.ApplyRequest]():  deploy.GuardedFields(fsm.KindGroup),
+		reflect.TypeFor[client.ACMERequest]():   deploy.GuardedFields(fsm.KindACME),
+	}
+	for _, k := range fsm.ResourceKinds() {
+		guarded[k.Type] = deploy.GuardedFields(k.Name)
+	}
+
+	for _, r := range httpapi.Routes() {
+		fields := guarded[reflect.TypeOf(r.Body)]
+		if !r.Write || len(fields) == 0 {
+			continue
+		}
+
+		isGuarded := false
+		for _, p := range r.Query {
+			isGuarded = isGuarded || (p.Name == "confirm" && slices.Equal(p.Enum, fields))
+		}
+
+		route := r.Method + " " + r.Path
+		if isExempt := exemptions[route] != ""; isGuarded == isExempt {
+			t.Errorf("%s needs either api.ConfirmParam with Call.CheckDangers, or an exemption with its reason", route)
+		}
+		delete(exemptions, route)
+	}
+
+	for route := range exemptions {
+		t.Errorf("%s is exempt, but writes no listed kind", route)
+	}
 }
 
 func TestEveryWayToLoseTurnsIsRefused(t *testing.T) {
@@ -240,7 +311,8 @@ func TestAnOlderClientAppliesHarmlessPlans(t *testing.T) {
 
 // unguardedFields has the reason why omitting a field above level 16 neither loses data nor opens access.
 var unguardedFields = map[string]string{
-	"keyspace transactions": "a write that omits it keeps it",
+	"group template.container.temporaryPaths": "omitting it keeps more data",
+	"keyspace transactions":                   "a write that omits it keeps it",
 }
 
 // eachSetting visits the fields that clients can set, at any depth, with their paths and feature levels.

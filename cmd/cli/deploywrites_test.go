@@ -3,8 +3,10 @@ package cli_test
 import (
 	"bytes"
 	"context"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +20,11 @@ import (
 // deployer returns a function that runs `paceline deploy -d` against a cluster. It returns the exit code and
 // the writes that were sent.
 func deployer(t *testing.T, cluster *httpapitest.Cluster) func(args string) (int, string) {
+	return deployerVia(t, cluster, http.Handler.ServeHTTP)
+}
+
+// deployerVia is deployer with a function that passes each request to the API.
+func deployerVia(t *testing.T, cluster *httpapitest.Cluster, serve func(http.Handler, http.ResponseWriter, *http.Request)) func(args string) (int, string) {
 	api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +39,7 @@ func deployer(t *testing.T, cluster *httpapitest.Cluster) func(args string) (int
 			writes = append(writes, r.Method)
 			mu.Unlock()
 		}
-		api.ServeHTTP(w, r)
+		serve(api, w, r)
 	}))
 	t.Cleanup(func() {
 		_ = api.Shutdown(context.Background())
@@ -77,5 +84,44 @@ func TestDeployIsOneWrite(t *testing.T) {
 	template, _ := s.Templates.Get("shop")
 	if g.Version != 2 || g.MaxSize != 3 || len(template.Environment) != 2 || s.Templates.Has("other") {
 		t.Errorf("group %+v, template %+v", g, template)
+	}
+}
+
+// serveWithoutDrops hides the field drops of plans, which a node of 0.8.0 does not send.
+func serveWithoutDrops(api http.Handler, w http.ResponseWriter, r *http.Request) {
+	r.Header.Del("Accept-Encoding")
+	response := httptest.NewRecorder()
+	api.ServeHTTP(response, r)
+
+	maps.Copy(w.Header(), response.Header())
+	w.WriteHeader(response.Code)
+	_, _ = w.Write(bytes.ReplaceAll(response.Body.Bytes(), []byte(`"drops"`), []byte(`"other"`)))
+}
+
+func TestAFolderKeepsVariablesThroughAnOlderNode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	cluster := httpapitest.New("n1")
+	deploy := deployerVia(t, cluster, serveWithoutDrops)
+
+	for _, step := range []struct {
+		environment string
+		code        int
+	}{
+		{`{A: one, B: one}`, exit.OK},
+		{`{A: two, B: two}`, exit.OK},
+		{`{A: three}`, exit.Usage},
+	} {
+		settings := "kind: template\nname: shop\ncommand: '@sample'\nenvironment: " + step.environment +
+			"\n---\nkind: group\nname: shop\ntemplate: shop\nmaxSize: 1\n"
+		if err := os.WriteFile("paceline.yaml", []byte(settings), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if code, _ := deploy(""); code != step.code {
+			t.Errorf("%s: exit code %d, want %d", step.environment, code, step.code)
+		}
+	}
+
+	if g, _ := cluster.State().Groups.Get("shop"); g == nil || g.Version != 2 {
+		t.Errorf("the group is %+v, want version 2", g)
 	}
 }

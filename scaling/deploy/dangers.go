@@ -43,9 +43,10 @@ var guardedFields = []guardedField{
 	{fsm.KindGroup, fieldInternal, nil},
 	{fsm.KindGroup, fieldPassword, ifRemoved("its password")},
 	{fsm.KindGroup, fieldAllowFrom, ifRemoved("its list of allowed addresses")},
-	{fsm.KindGroup, fieldListeners, ifRemoved("its listeners")},
+	{fsm.KindGroup, fieldListeners, lostListeners},
 	{fsm.KindGroup, "service.hosts", ifElementRemoved("the host")},
 	{fsm.KindGroup, "service.pathPrefix", ifReplaced("the path prefix")},
+	{fsm.KindGroup, "service.stripPathPrefix", ifRemoved("the stripping of its path prefix")},
 	{fsm.KindGroup, "service.https", ifRemoved("HTTPS")},
 	{fsm.KindGroup, "service.https.secret", ifReplaced("the certificate in secret")},
 	{fsm.KindGroup, "service.https.hsts", ifRemoved("HSTS")},
@@ -60,6 +61,7 @@ var guardedFields = []guardedField{
 	{fsm.KindKeyspace, "alarmsPaused", ifRemoved("the pause of its alarms")},
 	{fsm.KindBackupSchedule, "keep", ifLowered("backups that it keeps now")},
 	{fsm.KindBackupSchedule, "paused", ifRemoved("its pause")},
+	{fsm.KindPool, "max", ifLowered("any machines above its lower max")},
 	{fsm.KindPool, "suspended", ifRemoved("its suspension")},
 	{fsm.KindACME, "eabKeyId", ifRemoved("the key of its external account")},
 }
@@ -107,9 +109,18 @@ func SideEffects(i fsm.PlanItem) (dangers []Danger) {
 		dangers = append(dangers, Danger{FieldTurns, "lose", "its turns"})
 	}
 	if slices.Contains(i.Drops, fieldShardKey) {
-		dangers = append(dangers, Danger{fieldShardKey, "get", "a new shard key, so requests could reach the data of other keys"})
+		dangers = append(dangers, Danger{fieldShardKey, "get", describeNewKey(i) + ", so requests could reach the data of other keys"})
 	}
 	return dangers
+}
+
+// describeNewKey names the shard key that a group gets. If the group has none, the key of its stored data is unknown.
+func describeNewKey(i fsm.PlanItem) string {
+	isAdded := func(c fsm.Difference) bool { return c.Field == fieldShardKey && c.From == nil }
+	if slices.ContainsFunc(i.Changes, isAdded) {
+		return "a shard key that may differ from the one that its data was stored with"
+	}
+	return "a new shard key"
 }
 
 // MayHaveSideEffects reports whether a merge patch of a kind can have [SideEffects].
@@ -165,6 +176,37 @@ func ifElementRemoved(noun string) func(fsm.Difference) string {
 		}
 		return strings.Join(lost, ", ")
 	}
+}
+
+// lostListeners names the ports that a change of the listeners closes.
+func lostListeners(c fsm.Difference) string {
+	const sharedPort = 0
+
+	kept := portsOf(c.To)
+	if len(kept) == 0 {
+		kept = []int{sharedPort}
+	}
+
+	var lost []string
+	for _, port := range portsOf(c.From) {
+		switch {
+		case slices.Contains(kept, port):
+		case port == sharedPort:
+			lost = append(lost, "the shared listener")
+		default:
+			lost = append(lost, fmt.Sprint("the listener on port ", port))
+		}
+	}
+	return strings.Join(lost, ", ")
+}
+
+func portsOf(listeners any) (ports []int) {
+	list, _ := listeners.([]any)
+	for _, listener := range list {
+		fields, _ := listener.(map[string]any)
+		ports = append(ports, int(number(fields["port"])))
+	}
+	return ports
 }
 
 func when(isLost bool, lost string) string {

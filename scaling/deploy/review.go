@@ -84,26 +84,40 @@ func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
 
 	// The data outlives its route and does not record its key, so a route that returns counts as a new key.
 	_, hasData := before.DurableData(i.Name)
-	was, is := shardRoute(old), shardRoute(next)
-	hasNewKey := is != nil && (was == nil || was.Key != is.Key)
+	was, is := shardKeyOf(old), shardKeyOf(next)
+	hasNewKey := is.source != "" && is != was
 	if hasData && hasNewKey {
 		fields = append(fields, fieldShardKey)
 	}
 
 	if running, err := before.TemplateAt(old.Template, old.Version); err == nil {
-		fields = append(fields, droppedFromTemplate(running, i.GroupTemplate())...)
+		fields = append(fields, TemplateDrops(running, i.GroupTemplate())...)
 	}
 	return fields
 }
 
-func shardRoute(g *fsm.Group) *fsm.ShardRoute {
-	if g.Service == nil {
-		return nil
-	}
-	return g.Service.RouteByShard
+// shardKey is everything that decides which part of a request is its key. It is zero for a group without a shard key.
+type shardKey struct {
+	source string
+	// strippedSegments precede the segment that "path:1" selects.
+	strippedSegments int
 }
 
-func droppedFromTemplate(running, next *fsm.Template) (fields []string) {
+func shardKeyOf(g *fsm.Group) shardKey {
+	s := g.Service
+	if s == nil || s.RouteByShard == nil {
+		return shardKey{}
+	}
+
+	key := shardKey{source: s.RouteByShard.Key}
+	if s.StripPathPrefix && strings.HasPrefix(key.source, "path:") {
+		key.strippedSegments = strings.Count(strings.TrimRight(s.PathPrefix, "/"), "/")
+	}
+	return key
+}
+
+// TemplateDrops returns the part of [Drops] that a group loses by changing from one template version to another.
+func TemplateDrops(running, next *fsm.Template) (fields []string) {
 	for _, name := range slices.Sorted(maps.Keys(running.Environment)) {
 		_, isVariable := next.Environment[name]
 		_, isSecret := next.Secrets[name]

@@ -12,6 +12,8 @@ func TestAChangeThatAddsOrTightensNeedsNoReview(t *testing.T) {
 		{Field: "service.https", To: map[string]any{}},
 		{Field: "service.https.secret", To: "added"},
 		{Field: "service.hosts", From: []any{"a", "b"}, To: []any{"c", "b", "a"}},
+		{Field: "service.listeners", From: []any{map[string]any{"port": 80}}, To: []any{map[string]any{}, map[string]any{"port": 80, "protocol": "tcp"}}},
+		{Field: "service.listeners", From: []any{map[string]any{}}}, // the shared listener is the default
 		{Field: "service.pathPrefix", To: "/shop"},
 		{Field: "service.routeByShard.idempotencyTTL", From: "90m", To: "2h"},
 		{Field: "service.basicAuthSecret", From: "users"}, // the service becomes internal, so the item does not publish
