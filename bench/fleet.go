@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -107,13 +108,18 @@ func (f *fleet) found(ctx context.Context) error {
 	return f.waitFor(ctx, origins)
 }
 
-// put describes the group, with the service that Paceline's proxy reads.
-func (f *fleet) put(ctx context.Context, service any) error {
+// put describes the group, with the service that Paceline's proxy reads. It confirms the dangerous changes of the given fields.
+func (f *fleet) put(ctx context.Context, service any, confirmed ...string) error {
 	group := map[string]any{"template": "origin", "minSize": 0, "maxSize": maxOrigins, "desired": origins}
 	if service != nil {
 		group["service"] = service
 	}
-	return f.call(ctx, http.MethodPut, "/v1/groups/"+fleetGroup, group, nil)
+
+	path := "/v1/groups/" + fleetGroup
+	if len(confirmed) > 0 {
+		path += "?confirm=" + strings.Join(confirmed, "&confirm=")
+	}
+	return f.call(ctx, http.MethodPut, path, group, nil)
 }
 
 // call is one request to the node's API.

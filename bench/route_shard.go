@@ -90,7 +90,7 @@ func prepareShards(ctx context.Context, st *stage) (script string, err error) {
 func (st *stage) switchService(ctx context.Context, service any, servesRoot bool) error {
 	ctx, cancel := context.WithTimeout(ctx, proxyDeadline)
 	defer cancel()
-	if err := st.fleet.put(ctx, service); err != nil {
+	if err := st.fleet.put(ctx, service, "service.routeByShard.key"); err != nil {
 		return err
 	}
 	return poll(ctx, 5*time.Millisecond, func() bool { return answersOK("http://"+st.addr+"/") == servesRoot })

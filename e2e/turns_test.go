@@ -39,7 +39,7 @@ func TestAGroupChangesToTurnsAndBack(t *testing.T) {
 	})
 	c.awaitCounts()
 
-	c.run("group", "rollback", "counter")
+	c.run("group", "rollback", "counter", "--confirm", "template.turns")
 	c.want("POST", "b?call=a", counted{Count: 3, Alarms: 1}) // only the old program makes calls
 	c.awaitCounts()
 	end()
