@@ -76,9 +76,9 @@ func (v *verbs) up() *cobra.Command {
 
 This is "paceline apply --wait" for the project, or for the named services and those that they depend
 on. It names the differences from Docker Compose that may need action, and waits until the services
-are healthy, also with -d. A new version that fails is rolled back, but the other services keep
-theirs. Services and tasks that have completed run again. Without -d, it then follows the logs;
-Ctrl-C leaves the services running.
+are healthy, also with -d. A new version that fails is rolled back, unless it may have converted a
+volume's files; the other services keep theirs. Services and tasks that have completed run again.
+Without -d, it then follows the logs; Ctrl-C leaves the services running.
 
 A change that an old checkout or a wrong .env could cause, such as a new public port, shows its plan
 and asks first. Without a terminal, it needs --plan.`

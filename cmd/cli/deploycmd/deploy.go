@@ -137,9 +137,9 @@ The new version is rolled back if its requests fail, time out or are much slower
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
 
 A group with a --volume has one instance, which stops before the next one starts unless its volumes allow an overlap.
+Only you can roll back a version that has been healthy on the data, or whose new program has written to it.
 A new group also gets a volume for each VOLUME of its image. If it may have several instances, it is refused until
 you name that path with --temporary-path.
-Once a version has been healthy on the data, only you can roll it back.
 
 With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
 A failed order never rolls the version back.

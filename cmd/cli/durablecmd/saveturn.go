@@ -47,7 +47,7 @@ func durableSaveTurn(env *command.Env) *cobra.Command {
 				return exit.AsWriteFailure(err)
 			}
 
-			env.Out.Notef("only you can read the file: its key, path, query, body and values may be secret, so check them before you commit or deploy it")
+			env.Out.Notef("only you can read the file: its key, path, query, body and values may be secret, so check them before you commit it; uploads leave out a saved turn named turn-*.json")
 			env.Out.Notef("a starter's test runs each turn-*.json in its folder; `paceline dev PATH --replay FILE` runs one, and also checks that its reply is valid")
 			env.Out.Notef("warning: in both, the program's own calls to the outside do happen, with the turn's real id")
 			return env.Out.Say("saved the turn (%s) as %s", turn.Cause, path)

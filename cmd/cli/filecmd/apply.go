@@ -81,7 +81,7 @@ A change that removes a protection or a route, such as a password, HTTPS or a ho
 
 Omitted fields are reset to their defaults. These keep their current values instead: a group's
 desired size and internal port, a policy's evaluationPeriods, a backup schedule's keep, and a
-keyspace's replicas, replication, inMemory, owners and shard layout. Nothing is deleted
+keyspace's replicas, replication, inMemory, owners, transactions and shard layout. Nothing is deleted
 without --prune, which requires either --plan or a list of names. Notifiers, pools and backup
 schedules are pruned only by name, or if the files define at least one of their kind; the ACME
 settings never are. For example:
