@@ -34,7 +34,7 @@ func (k keptData) belongsTo(project string) bool {
 	return !slices.ContainsFunc(k.projects, isForeign)
 }
 
-// rememberProject records the project of a removed group with the data that it leaves.
+// rememberProject records the project and the shard key of a removed group with the data that it leaves.
 func (tx *Tx) rememberProject(g *Group) {
 	if tx.Level() < LevelDefaults {
 		return
@@ -42,11 +42,19 @@ func (tx *Tx) rememberProject(g *Group) {
 
 	project := cmp.Or(g.Project, noProject)
 	if k, exists := tx.DurableData(g.Name); exists {
-		tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.FormerProject = project })
+		tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.FormerProject, k.FormerShardKey = project, g.durableShardKey() })
 	}
 	if vs, exists := tx.VolumeSets.Get(g.Name); exists {
 		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.FormerProject = project })
 	}
+}
+
+// durableShardKey returns the shard key of a group's durable keys; "" if it has none.
+func (g *Group) durableShardKey() string {
+	if !g.Service.IsDurable() {
+		return ""
+	}
+	return g.Service.RouteByShard.Key
 }
 
 // rememberProjects is rememberProject for the groups of the live state that a restore has removed.
@@ -101,19 +109,31 @@ func (s *State) keptDataOf(group string) (kept keptData) {
 // checkKeptData refuses to create a group over the data of a deleted one, unless the user adopts it. That holds also for a
 // group without volumes and durable keys, because its next version could use them.
 func (c PutGroup) checkKeptData(tx *Tx, g *Group) error {
-	if tx.Level() < LevelDefaults || c.AdoptData || tx.Groups.Has(g.Name) {
+	if tx.Level() < LevelDefaults || tx.Groups.Has(g.Name) {
 		return nil
 	}
 
 	kept := tx.keptDataOf(g.Name)
 	returnsToSet := g.Set != "" && tx.setOf(g.Name) == g.setName()
 	returnsToProject := tx.isComposeService(g) && kept.belongsTo(g.Project) // as `up` after `down` does in Docker Compose
-	if len(kept.parts) == 0 || returnsToSet || returnsToProject {
-		return nil
+	if len(kept.parts) == 0 || c.AdoptData || returnsToSet || returnsToProject {
+		return tx.checkKeptShardKey(g)
 	}
 
 	err := Errorf(Conflict, "group", g.Name, "was not created, because a deleted group of that name has left data: %s", strings.Join(kept.parts, ", ")).
 		WithHint("to use that data, add --adopt-data; to start empty, first run: %s", strings.Join(kept.deletions, "; "))
 	err.Fields = []FieldError{{Field: AdoptDataField, Message: "is required to use that data"}}
 	return err
+}
+
+// checkKeptShardKey refuses a new group whose requests would reach the kept data of other keys.
+func (s *State) checkKeptShardKey(g *Group) error {
+	k, exists := s.DurableData(g.Name)
+	key := g.durableShardKey()
+	if !exists || key == "" || k.FormerShardKey == "" || k.FormerShardKey == key {
+		return nil
+	}
+
+	return Errorf(Conflict, "group", g.Name, "was not created, because its kept data was stored with the shard key %s, not %s", k.FormerShardKey, key).
+		WithHint("create it with that shard key, which you can change afterwards; to start empty, first run: paceline keyspace delete %s", k.Name)
 }

@@ -192,3 +192,20 @@ func TestOnlyItsOwnComposeProjectAdoptsData(t *testing.T) {
 		})
 	}
 }
+
+func TestKeptKeysAreAdoptedOnlyWithTheirShardKey(t *testing.T) {
+	c := newPlanningCluster()
+	c.Must(appWith(true))
+	removeGroup(c, "app")
+
+	other := appWith(true)
+	other.Group.AdoptData = true
+	other.Group.Group.Service.RouteByShard.Key = "header:X-Tenant"
+	if _, err := c.Propose(t.Context(), other); fsm.KindOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "not header:X-Tenant") {
+		t.Errorf("with another shard key: %v", err)
+	}
+
+	same := appWith(true)
+	same.Group.AdoptData = true
+	c.Must(same)
+}

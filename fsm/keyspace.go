@@ -135,6 +135,8 @@ type Keyspace struct {
 	// FormerProject is the project that the group in Durable was in when it was last deleted, or "-" if it was in none. It
 	// is ignored in requests.
 	FormerProject string `json:"formerProject,omitempty"`
+	// FormerShardKey is the shard key of the durable keys that this group had then. It is ignored in requests.
+	FormerShardKey string `json:"formerShardKey,omitempty"`
 	// Staged is set while a restore or a reshard fills the keyspace under a temporary name. It is ignored in requests.
 	Staged *Staging `json:"staged,omitempty"`
 	// Generation identifies the layout; 0 if no reshard has replaced the first one. It is ignored in requests.
@@ -156,7 +158,7 @@ var keyspaceTable = tableSpec[Keyspace]{
 
 var keyspaceKind = declare(kindSpec[Keyspace]{
 	name: KindKeyspace, path: "/v1/keyspaces/{keyspace}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"id", "durable", "linked", "formerProject", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
+	status:   []string{"id", "durable", "linked", "formerProject", "formerShardKey", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
 	table:    &keyspaceTable,
 	rows:     func(s *State) *Table[Keyspace] { return &s.Keyspaces },
 	commands: []commandEntry{entry[PutKeyspace](), entry[DeleteKeyspace]()},

@@ -125,9 +125,11 @@ func (tx *Tx) dropDurableMap(group string) {
 // nil for a new keyspace.
 func (tx *Tx) markDurable(k, old *Keyspace) error {
 	if old != nil {
-		k.Durable, k.Linked, k.FormerProject = old.Durable, old.Linked, old.FormerProject
+		k.Durable, k.Linked = old.Durable, old.Linked
+		k.FormerProject, k.FormerShardKey = old.FormerProject, old.FormerShardKey
 	} else {
-		k.Durable, k.Linked, k.FormerProject = tx.durableGroupOf(k.Name), nil, ""
+		k.Durable, k.Linked = tx.durableGroupOf(k.Name), nil
+		k.FormerProject, k.FormerShardKey = "", ""
 	}
 	if !k.IsDurable() {
 		return nil
