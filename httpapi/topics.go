@@ -83,7 +83,7 @@ func newTopics(cfg Config, core *api.Server, startIndex uint64) *topics {
 	})
 	t.files = fileapi.New(fileapi.Deps{
 		Kinds: t.kinds, CheckBatchFits: t.keyspaces.CheckBatchFits, InspectPlannedImages: t.templates.InspectPlannedImages,
-		DeclaredVolumes: t.templates.DeclaredVolumes, CheckImageVolumes: t.templates.CheckImageVolumes,
+		DeclaredVolumes: t.templates.DeclaredVolumes,
 	})
 	t.instances = instanceapi.New(instanceapi.Deps{
 		Status: cfg.Status, Evidence: evidenceOf(cfg), Audit: auditOf(cfg), AllowEnv: cfg.AllowEnv, WriteTimeout: cfg.WriteTimeout,
@@ -124,7 +124,7 @@ func (t *topics) addKinds(cfg Config) {
 	t.templates = templateapi.New(templateapi.Deps{Artifacts: cfg.Artifacts, Images: cfg.Images, AllowEnv: cfg.AllowEnv})
 	t.volumes = volumeapi.New(volumeapi.Deps{Volumes: cfg.Volumes})
 	t.groups = groupapi.New(groupapi.Deps{
-		Status: cfg.Status, Explain: explainOf(cfg), InspectImage: t.templates.InspectImage, CheckImageVolumes: t.templates.CheckImageVolumes,
+		Status: cfg.Status, Explain: explainOf(cfg), InspectImage: t.templates.InspectImage,
 		CheckSuppliedCertificate: t.secrets.CheckSuppliedCertificate, CheckAccessRules: t.secrets.CheckAccessRules,
 	})
 

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// DatabaseVolumes returns the volumes of well-known images of databases, so that convert has them, and a first launch is not refused.
+// DatabaseVolumes returns the volumes of well-known images of databases, for a Compose service whose image no node has
+// yet, and to tell a database from a cache.
 func DatabaseVolumes(image string) []string {
 	switch strings.TrimPrefix(strings.TrimPrefix(RepositoryOf(image), "docker.io/"), "library/") {
 	case "postgres", "postgis/postgis", "pgvector/pgvector", "timescale/timescaledb":

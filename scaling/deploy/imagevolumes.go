@@ -1,8 +1,10 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,7 +19,8 @@ type ImageVolumes struct {
 	State *fsm.State
 	// Groups are those that will run the template, as the request leaves them.
 	Groups []fsm.Group
-	// MayDrop says that the request may change volumes, and so drops one that the image does not declare.
+	// MayDrop says that the request may change volumes, and so drops one that the image does not declare, or adds one to
+	// a group that serves.
 	MayDrop bool
 	// Declared returns the VOLUME paths of the image, if a node knows them. It is called at most once.
 	Declared func() (paths []string, isKnown bool)
@@ -47,43 +50,17 @@ func (v ImageVolumes) Add(t *fsm.Template) (added []string, _ error) {
 	if isKnown && v.MayDrop {
 		kept = slices.DeleteFunc(kept, func(at string) bool { return !slices.Contains(declared, at) })
 	}
-	if !isKnown && !slices.ContainsFunc(v.Groups, v.exists) {
-		declared = DatabaseVolumes(t.Image)
-	}
 
 	missing := withImageVolumes(t, kept).UnmountedVolumes(declared)
 	for _, at := range missing {
-		err := v.refusal(withImageVolumes(t, slices.Concat(kept, added)), at, missing)
-		switch {
-		case err == nil:
-			added = append(added, at)
-		case isKnown: // a guess causes no refusal
+		if err := v.refusal(withImageVolumes(t, slices.Concat(kept, added)), at, missing); err != nil {
 			return nil, err
 		}
+		added = append(added, at)
 	}
 
 	*t = *withImageVolumes(t, slices.Concat(kept, added))
 	return added, nil
-}
-
-// Check refuses a VOLUME that a template does not cover, for a request that does not write the template.
-func (v ImageVolumes) Check(t *fsm.Template) error {
-	if !v.concerns(t) {
-		return nil
-	}
-
-	declared, _ := v.Declared()
-	missing := t.UnmountedVolumes(declared)
-	if len(missing) == 0 {
-		return nil
-	}
-
-	at, update := missing[0], "paceline template update "+t.Name
-	hint := fmt.Sprintf("if those files need not last: %s %s", update, t.ContainerOrDefault().TemporaryFlags(missing...))
-	if v.refusal(t, at, missing) == nil {
-		hint = fmt.Sprintf("to keep them: %s --volume %s:%s; %s", update, fsm.ImageVolumeName(at), fsm.PathInHint(at), hint)
-	}
-	return errLosesFiles(v.Groups[0].Name, at, "template "+t.Name+" mounts nothing there").WithHint("%s", hint)
 }
 
 // concerns reports whether the rule applies. A template with requireVolumes comes with its own volumes.
@@ -92,8 +69,6 @@ func (v ImageVolumes) concerns(t *fsm.Template) bool {
 	isExempt := t.Driver != fsm.DriverDocker || t.IsJob() || t.ContainerOrDefault().RequireVolumes
 	return !isExempt && slices.ContainsFunc(v.Groups, keeps)
 }
-
-func (v ImageVolumes) exists(g fsm.Group) bool { return v.State.Groups.Has(g.Name) }
 
 // attachedPaths returns the paths of the groups' volumes that an image has brought, and whose names a template does not use.
 func (v ImageVolumes) attachedPaths(t *fsm.Template) (paths []string) {
@@ -136,25 +111,29 @@ func (v ImageVolumes) refusal(t *fsm.Template, at string, missing []string) erro
 			why, remedy = fmt.Sprintf("it may have %d instances", g.MaxSize), "run one instance: --min 1 --max 1"
 		case !g.CanHaveVolumes():
 			why, remedy = "its rollouts run a second instance", "use no canary, blue-green or surge"
+		case why == "" && !v.MayDrop && v.serves(g):
+			why, remedy = "its running version has none, and could not be rolled back to automatically", "add --change-volumes"
 		case why == "":
 			continue
 		}
 
-		temporary := fmt.Sprintf("add %s (%s in a file)", t.ContainerOrDefault().TemporaryFlags(missing...), TemporaryPathsField)
-		if g.Project != "" {
-			temporary = "list the path in the service's tmpfs, or in x-paceline.template." + TemporaryPathsField
-			remedy, _, _ = strings.Cut(remedy, ":")
-		}
-		return errLosesFiles(g.Name, at, "it cannot get a volume, because "+why).
-			WithHint("if those files need not last, %s; to keep them, %s", temporary, remedy)
+		err := fsm.Errorf(fsm.Conflict, "group", g.Name,
+			"would lose the files in its image's VOLUME %q with each instance, and it cannot get a volume, because %s", at, why)
+		err.Fields = []fsm.FieldError{{Field: TemporaryPathsField, Message: "does not have that path"}}
+		return err.WithHint("to keep them, %s; if they need not last, add %s (%s in a file, below x-paceline.template for Compose)",
+			remedy, t.ContainerOrDefault().TemporaryFlags(missing...), TemporaryPathsField)
 	}
 	return nil
 }
 
-func errLosesFiles(group, at, why string) *fsm.Error {
-	err := fsm.Errorf(fsm.Conflict, "group", group, "would lose the files in its image's VOLUME %q with each instance, and %s", at, why)
-	err.Fields = []fsm.FieldError{{Field: TemporaryPathsField, Message: "does not have that path"}}
-	return err
+// serves reports whether a group has a healthy instance.
+func (v ImageVolumes) serves(g fsm.Group) bool {
+	for _, i := range v.State.InstancesOf(g.Name) {
+		if i.Serves() {
+			return true
+		}
+	}
+	return false
 }
 
 // withImageVolumes returns a copy of a template with a volume at each path. They are sorted, so that the same request
@@ -172,11 +151,19 @@ func withImageVolumes(t *fsm.Template, paths []string) *fsm.Template {
 	return &next
 }
 
-// ImageVolumeNotes tells the user of the volumes that a group gets at some paths.
-func ImageVolumeNotes(group string, added []string) (notes []string) {
-	for _, at := range added {
-		notes = append(notes, fmt.Sprintf("the image declares VOLUME %q, so the group keeps it in volume %s/%s, and stays on one node with one instance; "+
-			"if the files need not last: --temporary-path %s", at, group, fsm.ImageVolumeName(at), fsm.PathInHint(at)))
+// ImageVolumeNotes tells the user of the volumes that a group gets at some paths, and how to give them up. The template may be nil.
+func ImageVolumeNotes(group string, t *fsm.Template, added []string) []string {
+	if len(added) == 0 {
+		return nil
 	}
-	return notes
+
+	var paths, volumes []string
+	for _, at := range added {
+		paths = append(paths, strconv.Quote(at))
+		volumes = append(volumes, group+"/"+fsm.ImageVolumeName(at))
+	}
+
+	flags := cmp.Or(t, &fsm.Template{}).ContainerOrDefault().TemporaryFlags(added...)
+	return []string{fmt.Sprintf("the image declares VOLUME %s, so the group keeps it in volume %s, and stays on one node with one instance; "+
+		"if the files need not last, deploy with: %s --change-volumes", strings.Join(paths, " and "), strings.Join(volumes, " and "), flags)}
 }

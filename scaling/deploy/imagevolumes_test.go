@@ -47,8 +47,8 @@ func addTo(rule deploy.ImageVolumes, g fsm.Group, t fsm.Template, declared ...st
 func TestTheVolumesOfANewGroupsImage(t *testing.T) {
 	one, three := fsm.Group{MaxSize: 1}, fsm.Group{MaxSize: 3}
 	data := []string{"/data"}
-	redis, job := container(), container()
-	redis.Image = "redis:8"
+	postgres, job := container(), container()
+	postgres.Image = "postgres:alpine"
 	job.RunFirst = &fsm.RunSpec{OwnCommand: true}
 
 	for _, c := range []struct {
@@ -67,10 +67,10 @@ func TestTheVolumesOfANewGroupsImage(t *testing.T) {
 		{"reserved", three, container(), []string{"/sys/fs/cgroup"}, "[]"},
 		{"job", three, job, data, "[]"},
 		{"requireVolumes", one, withSettings(fsm.Container{RequireVolumes: true}), data, "[]"},
-		{"unknown database", one, redis, nil, "[at-data]"},
-		{"a guess refuses nothing", three, redis, nil, "[]"},
+		{"no guess for an unknown database", one, postgres, nil, "[]"},
 
 		{"three instances", three, container(), data, "it may have 3 instances"},
+		{"of a project", fsm.Group{MaxSize: 3, Project: "shop"}, container(), data, "--min 1 --max 1; if they need not last, add --temporary-path /data ("},
 		{"every node", fsm.Group{EveryNode: true}, container(), data, "on every node"},
 		{"blue-green", fsm.Group{MaxSize: 1, Update: fsm.Update{BlueGreen: true}}, container(), data, "a second instance"},
 		{"overlap", one, container(fsm.VolumeMount{Name: "own", Path: "/own", Overlap: true}), data, "two instances overlap"},
@@ -111,5 +111,34 @@ func TestAnAttachedVolumeOfAnImageStaysUntilItIsGivenUp(t *testing.T) {
 		if got := addTo(deploy.ImageVolumes{State: cluster.State(), MayDrop: c.mayDrop}, g, c.template, c.declared...); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
+	}
+}
+
+func TestAGroupThatServesGetsAVolumeOnlyOnRequest(t *testing.T) {
+	g := fsm.Group{Name: "web", Template: "web", MaxSize: 1}
+	cluster := newestCluster()
+	cluster.Must(fsm.RegisterNode{Node: fsm.Node{
+		Name: "n1", Incarnation: 1, API: "127.0.0.1:7700", Drivers: []string{fsm.DriverDocker}, Resources: fsm.Resources{CPU: 4, MemoryMiB: 4096},
+	}})
+	cluster.Must(fsm.PutTemplate{Template: container()}, fsm.PutGroup{Group: g})
+	cluster.Run("web", "01A", "n1", fsmtest.Address, fsm.Healthy)
+
+	next := container()
+	next.Image = "web:2"
+	for mayChange, want := range map[bool]string{false: "to keep them, add --change-volumes", true: "[at-data]"} {
+		got := addTo(deploy.ImageVolumes{State: cluster.State(), MayDrop: mayChange}, g, next, "/data")
+		if !strings.Contains(got, want) {
+			t.Errorf("with changeVolumes=%t: got %s, want %s", mayChange, got, want)
+		}
+	}
+}
+
+func TestTheNoteGivesUpAllVolumesInOneDeploy(t *testing.T) {
+	const want = "deploy with: --temporary-path /a --temporary-path /b --temporary-path /c --change-volumes"
+	template := withSettings(fsm.Container{TemporaryPaths: []string{"/a"}})
+
+	notes := deploy.ImageVolumeNotes("web", &template, []string{"/b", "/c"})
+	if len(notes) != 1 || !strings.HasSuffix(notes[0], want) {
+		t.Errorf("got %q, want one that ends in %q", notes, want)
 	}
 }

@@ -88,7 +88,7 @@ func (h *Handlers) deployOnce(c *api.Call, patches client.DeployRequest, want *u
 	if done, ok := res.Value.(*fsm.Deployed); ok {
 		after := c.Cluster().State()
 		t, _ := after.TemplateAt(done.Group.Template, done.Group.Version) // nil if it is gone
-		d.notes = slices.Concat(d.notes, deploy.ImageVolumeNotes(done.Group.Name, d.addedVolumes),
+		d.notes = slices.Concat(d.notes, deploy.ImageVolumeNotes(done.Group.Name, t, d.addedVolumes),
 			after.VolumeChanges(s, done.Group.Name), after.DurableChanges(s, done.Group.Name), groupNotes(s, done.Group, t))
 		return false, h.replyDeployed(c, d, done, res)
 	}

@@ -29,9 +29,17 @@ func (h *Handlers) addImageVolumes(c *api.Call, s *fsm.State, d *deployDraft, ch
 		}
 		return h.deps.DeclaredVolumes(ctx, group.Name, t)
 	}
+
+	requested := t.MountPaths()
 	if d.addedVolumes, err = rule.Add(t); err != nil {
 		return err
 	}
+
+	// An attached volume that the request omits is restored. That is no error, because a request that names only its own
+	// volumes must be repeatable.
+	isRequestedOrNew := func(at string) bool { return slices.Contains(requested, at) || slices.Contains(d.addedVolumes, at) }
+	restored := slices.DeleteFunc(t.MountPaths(), isRequestedOrNew)
+	d.notes = append(d.notes, deploy.ImageVolumeNotes(group.Name, t, restored)...)
 
 	if change.IsBase(t) {
 		d.command.Template, group.Version = nil, d.baseVersion
@@ -43,7 +51,7 @@ func (h *Handlers) addImageVolumes(c *api.Call, s *fsm.State, d *deployDraft, ch
 
 // NoteAddedVolumes adds to a group's item the VOLUME paths at which it gets a volume.
 func NoteAddedVolumes(item *fsm.PlanItem, added []string) {
-	item.Consequences = slices.Concat(item.Consequences, deploy.ImageVolumeNotes(item.Name, added))
+	item.Consequences = slices.Concat(item.Consequences, deploy.ImageVolumeNotes(item.Name, item.GroupTemplate(), added))
 	if item.Image != nil {
 		item.Image.AddedVolumes = added
 	}

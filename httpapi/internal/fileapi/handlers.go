@@ -17,8 +17,6 @@ type Deps struct {
 	InspectPlannedImages func(*api.Call, *fsm.Plan)
 	// DeclaredVolumes returns the VOLUME paths of the image that a group runs with a template, if a node knows them.
 	DeclaredVolumes func(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool)
-	// CheckImageVolumes refuses a new group whose stored template does not cover a VOLUME of its image.
-	CheckImageVolumes func(context.Context, *api.Call, *fsm.State, fsm.Group) error
 }
 
 // Handlers serves the routes of this package.

@@ -10,8 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
-// addImageVolumes gives the templates of a batch volumes for the VOLUME paths of their images, and checks the new groups
-// that run a stored version.
+// addImageVolumes gives the templates of a batch volumes for the VOLUME paths of their images.
 func (h *Handlers) addImageVolumes(c *api.Call, b *batch) error {
 	ctx, cancel := context.WithTimeout(c.Ctx, templateapi.InspectionTimeout)
 	defer cancel()
@@ -35,17 +34,6 @@ func (h *Handlers) addImageVolumes(c *api.Call, b *batch) error {
 		}
 		for _, g := range rule.Groups {
 			b.addedVolumes[g.Name] = added
-		}
-	}
-
-	for _, put := range b.Command.Groups {
-		g := put.Group
-		isWritten := func(t fsm.PutTemplate) bool { return t.Template.Name == g.Template }
-		if g.Version == 0 && slices.ContainsFunc(b.Command.Templates, isWritten) {
-			continue
-		}
-		if err := h.deps.CheckImageVolumes(ctx, c, b.State, g); err != nil {
-			return b.inSourceOf(fsm.Ref{Kind: fsm.KindGroup, Name: g.Name}, err)
 		}
 	}
 	return nil

@@ -35,7 +35,7 @@ func (h *Handlers) groupRoutes() []*api.Route {
 		{ID: "get-group", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read a group",
 			Access: api.Viewer, Read: true, Answer: fsm.Group{}, ETag: api.ETagOfRow, Handle: getGroup},
 		{ID: "put-group", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Create or replace a group",
-			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.putGroup, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam, api.ConfirmParam(fsm.KindGroup)}},
+			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Put, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.AdoptDataParam, api.ConfirmParam(fsm.KindGroup)}},
 		{ID: "patch-group", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a group (JSON merge patch)",
 			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Group{}, Media: api.MergePatch, Answer: fsm.Group{}, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: h.groupResource.Patch, Query: []api.Param{api.RolloutReason, api.ScaleOnParam, api.ChangeVolumesParam, api.ConfirmParam(fsm.KindGroup)}},
 		{ID: "delete-group", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Drain a group's instances, then delete it",
@@ -65,21 +65,6 @@ func listGroups(c *api.Call) error {
 }
 
 func getGroup(c *api.Call) error { return api.Show(c, api.FindGroup) }
-
-// putGroup also checks the image of a new group. A deploy and an apply do that themselves, with the template that they write.
-func (h *Handlers) putGroup(c *api.Call) error {
-	checked := h.groupResource
-	checked.Read = func(c *api.Call, body api.Decoder) (func(*uint64) fsm.Command, error) {
-		command, err := h.groupResource.Read(c, body)
-		if err != nil {
-			return command, err
-		}
-
-		g := command(nil).(fsm.PutGroup).Group
-		return command, c.ConfirmRefusal(func(s *fsm.State) error { return h.deps.CheckImageVolumes(c.Ctx, c, s, g) })
-	}
-	return checked.Put(c)
-}
 
 // newGroupResource is how groups are written. It is never changed.
 func (h *Handlers) newGroupResource() api.Resource[fsm.Group] {

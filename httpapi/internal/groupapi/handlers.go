@@ -18,8 +18,6 @@ type Deps struct {
 	CheckSuppliedCertificate, CheckAccessRules func(*api.Call, *fsm.Group) error
 	// InspectImage reports on the image that a group runs with a template.
 	InspectImage func(ctx context.Context, s *fsm.State, group string, t *fsm.Template) *client.ImageReport
-	// CheckImageVolumes refuses a new group whose stored template does not cover a VOLUME of its image.
-	CheckImageVolumes func(context.Context, *api.Call, *fsm.State, fsm.Group) error
 }
 
 // Handlers serves the routes of this package.

@@ -1,14 +1,12 @@
 package templateapi
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/scaling/deploy"
 )
 
 // InspectionTimeout bounds the inspection of all images of a request. Those that are left by then are not known.
@@ -66,20 +64,4 @@ func (h *Handlers) DeclaredVolumes(ctx context.Context, group string, t *fsm.Tem
 		return nil, false
 	}
 	return h.deps.Images.ImageVolumes(ctx, group, t)
-}
-
-// CheckImageVolumes refuses a new group that would lose the files of a VOLUME with a stored version of its template.
-// It leaves a template that is absent, or out of the token's reach, to the command.
-func (h *Handlers) CheckImageVolumes(ctx context.Context, c *api.Call, s *fsm.State, g fsm.Group) error {
-	newest, exists := s.Templates.Get(g.Template)
-	if !exists || s.Groups.Has(g.Name) || c.CheckReach(fsm.KindTemplate, g.Template) != nil {
-		return nil
-	}
-	t, _ := s.TemplateAt(g.Template, cmp.Or(g.Version, newest.Version))
-	if t == nil {
-		return nil
-	}
-
-	declared := func() ([]string, bool) { return h.DeclaredVolumes(ctx, g.Name, t) }
-	return deploy.ImageVolumes{State: s, Groups: []fsm.Group{g}, Declared: declared}.Check(t)
 }
