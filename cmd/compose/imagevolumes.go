@@ -23,6 +23,7 @@ func (t *translation) requireVolumes(s *service) {
 	switch {
 	case s.choosesRequireVolumes():
 		s.template.Container.RequireVolumes = s.extension.Template.ContainerOrDefault().RequireVolumes
+		t.checkOptOut(s)
 	case isScaled && keepsImage: // a change of the template would replace the running containers
 		s.template.Container.RequireVolumes = running.ContainerOrDefault().RequireVolumes
 	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
@@ -30,9 +31,7 @@ func (t *translation) requireVolumes(s *service) {
 	}
 
 	mayLoseFiles := !s.template.Container.RequireVolumes && (!isKnown || len(declared) > 0)
-	stored := t.facts.Groups[s.group.Name]
-	isUnchecked := s.isTask || (stored != nil && !stored.KeepsImageVolumes)
-	if mayLoseFiles && isUnchecked && !s.choosesRequireVolumes() {
+	if mayLoseFiles && !t.keepsImageVolumes(s) && !s.choosesRequireVolumes() {
 		t.note(t.at(s), "a task, or a service with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
 	}
 
@@ -49,6 +48,37 @@ func (t *translation) requireVolumes(s *service) {
 	}
 	if !isOnNodes && !isKnown && !isDatabaseImage(s.template.Image) {
 		t.explain(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its first start is refused; apply --wait then adds a volume")
+	}
+}
+
+// temporaryRemedy says how a service gives up the files at a VOLUME.
+const temporaryRemedy = "if the files need not last, list the path in tmpfs, or in x-paceline.template." + deploy.TemporaryPathsField
+
+// keepsImageVolumes reports whether the nodes check a service's VOLUME paths also without requireVolumes.
+func (t *translation) keepsImageVolumes(s *service) bool {
+	stored := t.facts.Groups[s.group.Name]
+	return !s.isTask && (stored == nil || stored.KeepsImageVolumes)
+}
+
+// checkOptOut refuses a requireVolumes: false that the cluster would overrule.
+func (t *translation) checkOptOut(s *service) {
+	if !s.template.Container.RequireVolumes && t.keepsImageVolumes(s) {
+		t.refuse(t.at(s, "x-paceline"), "remove it; "+temporaryRemedy, "requireVolumes: false does not give up the files at a VOLUME of service %s", s.Name)
+	}
+}
+
+// checkBuiltReplicas refuses replicas that would lose the files at a VOLUME of a built image. The API cannot, because it
+// plans before the upload.
+func (t *translation) checkBuiltReplicas() {
+	for _, s := range t.services {
+		if s.template.Artifact == "" || !s.hasReplicas() || !t.keepsImageVolumes(s) {
+			continue
+		}
+
+		extension := cmp.Or(s.extension.Template, &fsm.Template{})
+		for _, at := range extension.UnmountedVolumes(s.template.UnmountedVolumes(t.declaredVolumes(s))) {
+			t.refuse(t.at(s), "run one replica; "+temporaryRemedy, "service %s has several replicas, and would lose the files in its image's VOLUME %q", s.Name, at)
+		}
 	}
 }
 

@@ -123,6 +123,7 @@ func translate(p *Project, facts Facts) (*Result, error) {
 	t.openAllPorts()
 	t.checkPublishedPorts()
 	t.mountVolumes()
+	t.checkBuiltReplicas()
 	t.labelMountSources()
 	t.notePrivateUploads()
 	t.noteProject()

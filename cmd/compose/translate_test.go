@@ -137,7 +137,7 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 		{"that replicas have used", web(`tty: true`), after(web(`scale: 2`), onNodes), want{review: `VOLUME "/data"`}},
 		{"that was never pushed", web(`tty: true`), compose.Facts{Unpushed: map[string]bool{"app:1": true}}, want{note: "is NOT uploaded"}},
 		{"in memory", web(`tmpfs: [/data]`), local, want{fields: is(volumes, "null")}},
-		{"is given up", web(`x-paceline: {template: {container: {requireVolumes: false}}}`), onNodes, want{fields: is(required, "false", volumes, "null")}},
+		{"is not given up by requireVolumes", web(`x-paceline: {template: {container: {requireVolumes: false}}}`), onNodes, want{refusal: "container.temporaryPaths"}},
 		{"of replicas", web(`scale: 2`), onNodes, want{fields: is(required, "null", volumes, "null")}},
 		{"a temporary one", web(`x-paceline: {template: {container: {temporaryPaths: [/data]}}}`), onNodes, want{fields: is(volumes, "null")}},
 		{"of a task", web(`x-paceline: {once: true}`), unknown, want{fields: is(required, "null"), note: "lost with each container"}},
@@ -145,6 +145,22 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 			want{fields: is(required, "true", "template/shop-api volumes", `[{"name":"web-at-data","owner":"shop-web","path":"/data","readOnly":true}]`)}},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.files.translate(t, c.facts).expect(t, c.want) })
+	}
+}
+
+func TestReplicasOfABuildLoseNoFilesUnasked(t *testing.T) {
+	for keys, refusal := range map[string]string{
+		`tty: true`:      `service app has several replicas, and would lose the files in its image's VOLUME "/data"`,
+		`tmpfs: [/data]`: "",
+		`x-paceline: {template: {container: {temporaryPaths: [/data]}}}`: "",
+	} {
+		t.Run(keys, func(t *testing.T) {
+			dir := web(`tty: true`, "  app: {build: {dockerfile_inline: FROM scratch}, scale: 2, "+keys+"}").write(t)
+			built := translateIn(t, dir, compose.Options{}, compose.Facts{}).applied(t).Templates["shop-app"].Artifact
+
+			facts := compose.Facts{ImageVolumes: map[string][]string{built: {"/data/"}}}
+			translateIn(t, dir, compose.Options{}, facts).expect(t, want{refusal: refusal})
+		})
 	}
 }
 
