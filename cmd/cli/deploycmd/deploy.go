@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/await"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/filecmd"
 	"github.com/pacelinehq/paceline/cmd/cli/follow"
 	"github.com/pacelinehq/paceline/cmd/cli/groupcmd"
 	"github.com/pacelinehq/paceline/cmd/cli/groupflags"
@@ -112,6 +113,9 @@ func Command(env *command.Env) *cobra.Command {
 				return err
 			}
 			d.warnOfFetchedImage(ctx)
+			if *detach && d.imageIsUnknown {
+				filecmd.NoteUnknownImage(env.Out, g, "deploy")
+			}
 			if err := d.printPrivateServices(ctx, cmd, g); err != nil || *detach {
 				return err
 			}

@@ -174,7 +174,7 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 		}
 	}
 	err = f.awaitGroups(ctx, out, c, req, plan.Items, wait, meta.Index)
-	warnOfAppliedImages(ctx, out, c, planned)
+	warnOfAppliedImages(ctx, out, c, planned, wait > 0)
 	return err
 }
 

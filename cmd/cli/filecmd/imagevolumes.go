@@ -92,6 +92,14 @@ func RefusesImageVolume(err error) bool {
 	return isProblem && problem.Code == fsm.Conflict && slices.ContainsFunc(problem.Errors, isIt)
 }
 
+// NoteUnknownImage says that the nodes may yet refuse a group's image, for a command that does not wait for the pull. verb is
+// the command, deploy or apply.
+func NoteUnknownImage(out *output.Printer, g *fsm.Group, verb string) {
+	if g.KeepsImageVolumes && compose.HasSize(g) {
+		out.Notef("note: group %s: its image is not pulled yet; if it declares a VOLUME that is not mounted, it cannot start until you %s again", g.Name, verb)
+	}
+}
+
 // WarnOfImageVolumes warns of the VOLUME paths of a group's image that have no volume. verb is the command, deploy or apply.
 func WarnOfImageVolumes(out *output.Printer, group, verb string, report *client.ImageReport) {
 	if len(report.UnmountedVolumes) == 0 {

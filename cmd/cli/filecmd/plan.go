@@ -284,15 +284,23 @@ func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 }
 
 // warnOfAppliedImages warns about the images that no node could inspect at the time of the plan.
-func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan) {
+func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan, hasWaited bool) {
 	for _, i := range plan.Items {
 		if i.Image == nil || i.Image.Known {
 			continue
 		}
 
 		report, err := c.GroupImage(ctx, i.Name, command.Strong, client.Once())
-		if err == nil { // the files are applied either way
-			warnOfGroupImage(out, i.Name, report)
+		if err != nil { // the files are applied either way
+			continue
+		}
+
+		warnOfGroupImage(out, i.Name, report)
+		if report.Known || hasWaited {
+			continue
+		}
+		if g, err := c.GetGroup(ctx, i.Name, client.Once()); err == nil {
+			NoteUnknownImage(out, g, "apply")
 		}
 	}
 }
