@@ -58,9 +58,8 @@ func serveImage(t *testing.T) string {
 	return server.Listener.Addr().String() + "/wiki"
 }
 
-func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
-	t.Parallel()
-	inCI(t)
+// clusterWithImage runs a node with Docker, and a registry with an image that the node has not pulled.
+func clusterWithImage(t *testing.T) (*fleet, string) {
 	needs(t, "docker", "ldd")
 	needsEngine(t)
 
@@ -71,6 +70,24 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 		f.shutDown()
 		harness.RemoveContainers(t, owner)
 	})
+	return f, image
+}
+
+// awaitBothStarts waits until the volume of a group has the lines of both versions.
+func awaitBothStarts(t *testing.T, f *fleet, group string) {
+	eventually(t, settleDeadline, "both starts", func() error {
+		starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", group, "--", "/bin/cat", "/data/starts")
+		if strings.Join(strings.Fields(starts), " ") != "one two" {
+			return fmt.Errorf("the image's volume has %q", starts)
+		}
+		return nil
+	})
+}
+
+func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f, image := clusterWithImage(t)
 
 	file := filepath.Join(t.TempDir(), "compose.yaml")
 	for _, version := range []string{"one", "two"} {
@@ -79,39 +96,18 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 		t.Log(f.cli("apply", "-f", file, "--wait"))
 	}
 
-	eventually(t, settleDeadline, "both starts", func() error {
-		starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "site-wiki", "--", "/bin/cat", "/data/starts")
-		if strings.Join(strings.Fields(starts), " ") != "one two" {
-			return fmt.Errorf("the image's volume has %q", starts)
-		}
-		return nil
-	})
+	awaitBothStarts(t, f, "site-wiki")
 	f.cli("plan", "-f", file)
 }
 
 func TestADeployKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 	t.Parallel()
 	inCI(t)
-	needs(t, "docker", "ldd")
-	needsEngine(t)
-
-	image := serveImage(t)
-	f := running(t, 1, "--docker", "--trust-deployers")
-	owner := ownerFilter(f.nodes[0])
-	t.Cleanup(func() {
-		f.shutDown()
-		harness.RemoveContainers(t, owner)
-	})
+	f, image := clusterWithImage(t)
 
 	for _, version := range []string{"one", "two"} {
 		script := "echo " + version + " >>/data/starts; exec /bin/sleep 3600"
 		t.Log(f.cli("deploy", "wiki", "--image", image, "--command", "/bin/sh", "--arg=-c", "--arg", script, "--bake", "100ms"))
 	}
-	eventually(t, settleDeadline, "both starts", func() error {
-		starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "wiki", "--", "/bin/cat", "/data/starts")
-		if strings.Join(strings.Fields(starts), " ") != "one two" {
-			return fmt.Errorf("the image's volume has %q", starts)
-		}
-		return nil
-	})
+	awaitBothStarts(t, f, "wiki")
 }
