@@ -184,13 +184,13 @@ func PlanCommand(env *command.Env) *cobra.Command {
 			}
 
 			warnOfPlannedImages(env.Out, plan)
-			if err := showPlan(env.Out, plan); err != nil || plan.Hash == "" {
-				return err
-			}
-			for _, i := range plan.Items {
+			for _, i := range plan.Items { // first, so that the hash is the last line
 				if i.Review != "" {
 					env.Out.Notef("this plan needs your review: %s", i.Review)
 				}
+			}
+			if err := showPlan(env.Out, plan); err != nil || plan.Hash == "" {
+				return err
 			}
 			return exit.Status(exit.Differs)
 		})

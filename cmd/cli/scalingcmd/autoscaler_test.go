@@ -19,6 +19,7 @@ func TestWhyNamesTheRequestsThatAreNotCounted(t *testing.T) {
 	} {
 		var got strings.Builder
 		out := output.New(&got, io.Discard, func(string) string { return "" }, time.Now)
+		out.Format = "table"
 
 		err := scalingcmd.ShowWhy(out, &got, &fsm.Why{Summary: summary, NotCounted: notCounted}, "")
 		if err != nil || got.String() != want {
