@@ -3,6 +3,7 @@ package cli_test
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/backup/archive"
 	"github.com/pacelinehq/paceline/client"
@@ -34,6 +36,8 @@ type erasureWorld struct {
 	t        *testing.T
 	url, dir string
 	repairer durablekeystest.Repairer
+	// alarms has the alarms that keys get in a backup.
+	alarms map[string]time.Time
 }
 
 // newErasureWorld calls beforeQuery with each query for erased keys, and its number from 1.
@@ -84,7 +88,7 @@ func (w *erasureWorld) save(keys ...string) string {
 	const head = "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x01" + "\x00\x00\x00\x02" // revision, values and bytes
 	page := &archive.Page{}
 	for _, key := range keys {
-		page.Entries = append(page.Entries, archive.Entry{Key: entries.HeadName(key), Value: head, Revision: 1}, archive.Entry{Key: "v{" + key + "}n", Value: "1", Revision: 1})
+		page.Entries = append(page.Entries, archive.Entry{Key: entries.HeadName(key), Value: head + w.storedAlarm(key), Revision: 1}, archive.Entry{Key: "v{" + key + "}n", Value: "1", Revision: 1})
 	}
 	part := client.BackupPart{Name: archive.Keyspace + "bank-data", Keys: int64(len(page.Entries)), Bytes: page.Bytes()}
 
@@ -106,6 +110,18 @@ func (w *erasureWorld) save(keys ...string) string {
 		w.t.Fatal(err)
 	}
 	return backup + " --recovery-key-file " + keyFile
+}
+
+// storedAlarm returns the bytes that a key's alarm adds to its head.
+func (w *erasureWorld) storedAlarm(key string) string {
+	at, hasAlarm := w.alarms[key]
+	if !hasAlarm {
+		return ""
+	}
+
+	const id, noFailures = "\x00\x00\x00\x00\x00\x00\x00\x01", "\x00\x00\x00\x00\x00\x00\x00"
+	due := string(binary.BigEndian.AppendUint64(nil, uint64(at.UnixMilli())))
+	return id + due + due + noFailures
 }
 
 // expect runs a command, and checks its exit code, a part of its output, and the changes that it has sent.
@@ -185,4 +201,24 @@ func TestDurableRestoreRefusesABackupOlderThanTheRecord(t *testing.T) {
 
 	w.expect(line, exit.Conflict, "is older than the erasures that this cluster remembers", "")
 	w.expect(line+" --include-erased", exit.OK, "wrote 1 key", "replace k1")
+}
+
+func TestDurableRestoreRefusesOverdueAlarms(t *testing.T) {
+	for name, c := range map[string]struct {
+		args          string
+		code          int
+		text, changes string
+	}{
+		"a named key":    {"k2", exit.Conflict, `key "k2" has an overdue alarm`, ""},
+		"a prefix":       {"--prefix k", exit.Conflict, `key "k2" has an overdue alarm`, ""},
+		"the other keys": {"k1 k3", exit.OK, "wrote 2 keys", "replace k1, replace k3"},
+		"with the flag":  {"k2 --ring-overdue-alarms", exit.OK, "wrote 1 key", "replace k2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newErasureWorld(t, fsm.LevelDefaults, func(*erasureWorld, int64, *http.Request) {})
+			w.alarms = map[string]time.Time{"k1": time.Now().AddDate(0, 0, 1), "k2": time.Now().AddDate(0, 0, -1)}
+
+			w.expect("durable restore --yes bank "+w.save("k1", "k2", "k3")+" "+c.args, c.code, c.text, c.changes)
+		})
+	}
 }

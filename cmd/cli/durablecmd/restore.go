@@ -33,9 +33,14 @@ type restore struct {
 	// erased has the keys that are left out, unless includesErased is set.
 	erased         map[string]bool
 	includesErased bool
+	// ringsOverdue allows alarms whose time has passed.
+	ringsOverdue bool
 
 	// What the backup has of the selected keys.
 	keys, overdueAlarms, messages, tasks int
+	// firstAlarm is the earliest of their alarms, and firstAlarmKey is its key.
+	firstAlarm    time.Time
+	firstAlarmKey string
 }
 
 func durableRestore(env *command.Env) *cobra.Command {
@@ -65,6 +70,7 @@ func durableRestore(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nEach key gets the values and the alarm that it has in the backup, as a whole or not at all. Keys that the backup lacks stay.\n" +
 		"Live receipts and messages stay too, and the backup's messages are only listed.\nKeys that were erased after the backup are left out.\n" +
+		"A key whose alarm is overdue is refused, because that alarm may have rung since the backup.\n" +
 		"This command decrypts the file itself, so the recovery key reaches no node."
 
 	keyFile = command.RecoveryKeyFlag(cmd)
@@ -72,6 +78,7 @@ func durableRestore(env *command.Env) *cobra.Command {
 	f.StringVar(&r.prefix, "prefix", "", "restore all keys with this prefix")
 	f.StringVar(&r.from, "from", "", "the name of the group in the backup, if it is another")
 	f.BoolVar(&r.includesErased, "include-erased", false, "also restore keys that the cluster has erased since the backup")
+	f.BoolVar(&r.ringsOverdue, "ring-overdue-alarms", false, "accept overdue alarms, which ring at once and may repeat their tasks under new IDs")
 	f.BoolVar(&r.isDryRun, "dry-run", false, "change nothing, and show the differences")
 	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
 	return env.Complete(cmd, durableGroupNames)
@@ -102,10 +109,16 @@ func (r *restore) run(ctx context.Context, c *client.Client, group string, b *sa
 		return r.transfer(ctx, c, group, b)
 	}
 
+	if err := r.checkAlarms(); err != nil {
+		return err
+	}
 	if err := r.env.In.Confirm(ctx, group, r.yes, effects); err != nil {
 		return err
 	}
 	if err := r.skipErased(ctx, erasures); err != nil { // the prompt may have waited for long
+		return err
+	}
+	if err := r.checkAlarms(); err != nil {
 		return err
 	}
 
@@ -140,9 +153,7 @@ func (r *restore) survey(ctx context.Context, b *savedKeys) error {
 
 		delete(missing, w.Key)
 		r.keys++
-		if !w.Alarm.IsZero() && w.Alarm.Before(time.Now()) {
-			r.overdueAlarms++
-		}
+		r.recordAlarm(w)
 		return nil
 	})
 
@@ -156,6 +167,30 @@ func (r *restore) survey(ctx context.Context, b *savedKeys) error {
 		return fsm.Errorf(fsm.NotFound, "backup", id, "has no key that begins with %.100q", r.prefix)
 	}
 	return nil
+}
+
+func (r *restore) recordAlarm(w *durablekeys.Whole) {
+	if w.Alarm.IsZero() {
+		return
+	}
+
+	if w.Alarm.Before(time.Now()) {
+		r.overdueAlarms++
+	}
+	if r.firstAlarm.IsZero() || w.Alarm.Before(r.firstAlarm) {
+		r.firstAlarm, r.firstAlarmKey = w.Alarm, w.Key
+	}
+}
+
+// checkAlarms refuses an overdue alarm. A restored alarm gets a new ID, so no provider would recognize its tasks as repeats.
+func (r *restore) checkAlarms() error {
+	isOverdue := !r.firstAlarm.IsZero() && r.firstAlarm.Before(time.Now())
+	if !isOverdue || r.ringsOverdue {
+		return nil
+	}
+
+	return fsm.Errorf(fsm.Conflict, "", "", "key %.100q has an overdue alarm in the backup, which would ring at once and may repeat its tasks under new IDs", r.firstAlarmKey).
+		WithHint("nothing was changed; leave out the keys with overdue alarms, or add --ring-overdue-alarms if they may ring again")
 }
 
 func (r *restore) listMessages(w *durablekeys.Whole) {
@@ -176,7 +211,7 @@ func (r *restore) effects(group string, savedAt time.Time) []string {
 		"warning: a later transfer between one of these keys and another is undone on one side only",
 	}
 	if r.overdueAlarms > 0 {
-		lines = append(lines, fmt.Sprintf("warning: overdue alarms are delivered at once, even if they were handled after the backup, and the tasks that they start get new IDs: %d", r.overdueAlarms))
+		lines = append(lines, fmt.Sprintf("warning: overdue alarms need --ring-overdue-alarms, because they ring at once, and the tasks that they start get new IDs: %d", r.overdueAlarms))
 	}
 	if r.messages > 0 {
 		lines = append(lines, fmt.Sprintf("note: the messages and timers that these keys had waiting in the backup are not sent: %d; -o wide lists all", r.messages))
