@@ -14,6 +14,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// mayBeEmptyHint ends the hint of a drill that has failed for lack of data.
+const mayBeEmptyHint = "; if an empty volume is normal, add :may-be-empty to its --volume and save a new backup, or drill the others with --only"
+
 // Drill verifies a backup, and loads its volumes one after the other into scratch copies, which it deletes. progress
 // may be nil, and is first called when the file was read to its end. A volume that fails is no error.
 func (s *Service) Drill(ctx context.Context, file io.Reader, o client.DrillOptions, progress func(client.BackupProgress)) (*client.DrillReport, error) {
@@ -142,7 +145,8 @@ func (c *copier) checked() string {
 	return proof
 }
 
-// judgeData adds to a passed drill what is known of the data. A program is healthy without any, too.
+// judgeData adds to a passed drill what is known of the data, and fails it if the backup has none of a volume that
+// should have some. A program is healthy without any, too.
 func (c *copier) judgeData(result *client.DrillResult) {
 	part := result.Name
 	switch empty := c.backup.EmptyVolumesOf(part); {
@@ -160,4 +164,19 @@ func (c *copier) judgeData(result *client.DrillResult) {
 	case !hasFiles(c.backup, part) && !slices.Contains(c.options.SkipDumpCheck, part):
 		result.Reason += "; a second dump shows its data"
 	}
+
+	if result.Empty && c.expectsData(part) {
+		result.Outcome = client.DrillFailed
+		result.Hint += mayBeEmptyHint
+	}
+}
+
+// expectsData reports whether one of the empty volumes of a part lacks the option may-be-empty. An empty dump
+// stands for all volumes of its group.
+func (c *copier) expectsData(part string) bool {
+	isDump := slices.Contains(c.emptyDumps, part)
+	return slices.ContainsFunc(c.template.Volumes, func(m fsm.VolumeMount) bool {
+		isEmpty := isDump || slices.Contains(c.backup.Files[part].Empty, m.Name)
+		return isEmpty && !m.IsGuest() && !m.MayBeEmpty
+	})
 }

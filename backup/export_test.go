@@ -50,3 +50,13 @@ func ProtectOthers(s *fsm.State, member string, summary client.BackupSummary) cl
 	v.protectOthers(g, s.SetMembers(g.Project, g.Set))
 	return v.Summary
 }
+
+// JudgeData returns the result of a drill whose copy of group db was healthy.
+func JudgeData(b *archive.Contents, mounts []fsm.VolumeMount, emptyDumps []string) client.DrillResult {
+	c := &copier{restorer: &restorer{}, template: &fsm.Template{Volumes: mounts}}
+	c.backup, c.emptyDumps = b, emptyDumps
+
+	result := client.DrillResult{Name: "volume/db", Outcome: client.DrillPassed}
+	c.judgeData(&result)
+	return result
+}

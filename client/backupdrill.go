@@ -25,7 +25,7 @@ type DrillOptions struct {
 const (
 	// DrillPassed is a volume on whose data the program was healthy.
 	DrillPassed = "passed"
-	// DrillFailed is a volume that did not load, or that the backup should have had.
+	// DrillFailed is a volume that did not load, or that the backup should have had, or should have had data of.
 	DrillFailed = "failed"
 	// DrillSkipped is a volume that could not be tried, as for lack of disk space.
 	DrillSkipped = "skipped"
@@ -42,7 +42,7 @@ type DrillResult struct {
 	// Node had the scratch copy, and Duration is how long it took to load and check it.
 	Node     string       `json:"node,omitempty"`
 	Duration fsm.Duration `json:"duration,omitzero"`
-	// Empty is true if the backup has no data of one of the group's volumes, so that a passed drill proves little.
+	// Empty is true if the backup has no data of one of the group's volumes. The drill then fails, unless that volume may be empty.
 	Empty bool `json:"empty,omitempty"`
 	// Reason says what was checked, or why the volume has not passed.
 	Reason string `json:"reason"`

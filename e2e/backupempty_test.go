@@ -92,12 +92,13 @@ func TestAnEmptyBackupSaysSo(t *testing.T) {
 	}
 
 	var report client.DrillReport
-	must(t, json.Unmarshal(d.run(f, nil, 0, drillLine+"backup --allow-unisolated -o json"), &report))
+	must(t, json.Unmarshal(d.run(f, nil, 1, drillLine+"backup --allow-unisolated -o json"), &report))
 	if !slices.Equal(report.Backup.EmptyVolumes, []string{"broker/data"}) || len(report.Volumes) != 3 {
 		t.Fatalf("the drill reports %+v", report)
 	}
 	for _, v := range report.Volumes {
-		if isCertain := v.Name != "volume/cache"; v.Empty != isCertain || !strings.Contains(v.Reason, "NO DATA") {
+		isCertain, hasFailed := v.Name != "volume/cache", v.Outcome == client.DrillFailed
+		if v.Empty != isCertain || hasFailed != isCertain || !strings.Contains(v.Reason, "NO DATA") {
 			t.Errorf("the drill reports %+v", v)
 		}
 	}
