@@ -331,6 +331,9 @@ func (c *Cluster) TransferUnchecked(to string) {
 	_ = c.consensus.raft.Load().LeadershipTransferToServer(raft.ServerID(to), "unused").Error()
 }
 
+// CheckArtifacts is checkArtifacts.
+var CheckArtifacts = checkArtifacts
+
 // CheckShards is checkShards.
 var CheckShards = checkShards
 

@@ -31,7 +31,7 @@ func (c *Cluster) endMembership(ctx context.Context) error {
 }
 
 // AskToLeave has another node run [Cluster.Leave], and returns when it has left. Unlike a forced
-// removal, this fails while the node holds shards that are needed. Both fail while it holds a volume.
+// removal, this fails while the node holds shards or artifacts that are needed. Both fail while it holds a volume.
 func (c *Cluster) AskToLeave(ctx context.Context, name string) error {
 	ctx, cancel := withDeadline(ctx, leaveWait)
 	defer cancel()
@@ -101,6 +101,24 @@ func checkVolumes(s *fsm.State, name string) error {
 		return nil
 	}
 	return s.CheckHoldsNoVolume(name)
+}
+
+// checkArtifacts returns an error while a node has an artifact that a template uses, and that no other ready node has.
+func checkArtifacts(s *fsm.State, name string) error {
+	stays := func(other string) bool {
+		n, exists := s.Nodes.Get(other)
+		return other != name && exists && n.State == fsm.NodeStateReady
+	}
+
+	users := s.ArtifactUsers()
+	for digest, a := range s.Artifacts.All() {
+		isLastCopy := s.Nodes.Has(name) && slices.Contains(a.Nodes, name) && !slices.ContainsFunc(a.Nodes, stays)
+		if isLastCopy && len(users[digest]) > 0 {
+			return fsm.Errorf(fsm.Conflict, "node", name, "has the last copy of artifact %s, which template %s uses", fsm.ShortDigest(digest), users[digest][0]).
+				WithHint("retry when it has been copied, which needs another node that is ready, not drained, and has disk space: see `paceline artifact list`")
+		}
+	}
+	return nil
 }
 
 // checkShards returns an error while a keyspace still needs the shards on a node.

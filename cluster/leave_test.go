@@ -97,3 +97,55 @@ func TestHintsOfANodeWithShards(t *testing.T) {
 		}
 	}
 }
+
+// artifactOn returns commands that register nodes, and give them the artifact of template "web".
+func artifactOn(nodes ...string) (list []fsm.Command) {
+	for _, name := range nodes {
+		list = append(list, fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1}})
+	}
+
+	digest := fsm.DigestPrefix + strings.Repeat("a", 64)
+	return append(list,
+		fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest, Size: 1, Programs: map[string]string{"start": ""}, Nodes: nodes}},
+		fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Artifact: digest, Command: "start"}})
+}
+
+func TestWhichCopyOfAnArtifactIsTheLast(t *testing.T) {
+	for name, c := range map[string]struct {
+		commands []fsm.Command
+		isLast   bool
+	}{
+		"the only copy":        {artifactOn("n1"), true},
+		"another node has one": {artifactOn("n1", "n2"), false},
+		"the other is drained": {append(artifactOn("n1", "n2"), fsm.DrainNode{Node: "n2", Drain: true}), true},
+		"the other has left":   {append(artifactOn("n1", "n2"), fsm.RemoveNode{Node: "n2"}), true},
+		"no template uses it":  {artifactOn("n1")[:2], false},
+	} {
+		state := fsmtest.New()
+		state.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+		state.Must(c.commands...)
+
+		if err := cluster.CheckArtifacts(state.State(), "n1"); (err != nil) != c.isLast {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestTheLastCopyOfAnArtifactGoesOnlyByForce(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f := grown(t, 4)
+		leader, holder := f.leader(), f.followers()[0]
+		for _, cmd := range artifactOn(holder.name) {
+			mustPropose(t, leader.Cluster, cmd)
+		}
+
+		for how, err := range map[string]error{"leave": holder.Leave(within(t)), "ask to leave": leader.AskToLeave(within(t), holder.name)} {
+			if err == nil || !strings.Contains(err.Error(), "has the last copy of artifact") {
+				t.Fatalf("%s: %v", how, err)
+			}
+		}
+
+		f.kill(holder)
+		f.eventually("the forced removal", func() error { return f.leader().RemoveMember(within(t), holder.name, true) })
+	})
+}

@@ -324,6 +324,12 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 	if err := checkVolumes(ms.replica.State(), name); err != nil {
 		return err
 	}
+	// The leader checks, because the node may not know yet that another one has left. A forced removal comes from another node.
+	if asksItself := name == cmp.Or(peer.CallerFrom(ctx).From, ms.cfg.Name); asksItself {
+		if err := checkArtifacts(ms.replica.State(), name); err != nil {
+			return err
+		}
+	}
 	if name == ms.cfg.Name && method != methodRemove {
 		return ms.stepDownToLeave(ctx)
 	}

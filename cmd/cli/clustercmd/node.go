@@ -143,7 +143,8 @@ func nodeLeave(env *command.Env) *cobra.Command {
 			return env.Out.Say("node %s has left the cluster", args[0])
 		})
 	cmd.Long = `Make a running node leave the cluster. It stops its instances and exits with 0. Run this on any node,
-or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards.
+or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards,
+or while it has the last copy of an artifact that a template uses.
 If it holds a volume, move that first with "paceline volume move".`
 	return env.Complete(cmd, command.NodeNames)
 }
