@@ -112,6 +112,10 @@ func (s *schema) ofLength(length int) any {
 // filler returns a value with only the required fields, and with one word for all its texts.
 func (s *schema) filler(word string) any {
 	s = s.resolved()
+	if len(s.Enum) > 0 {
+		return s.Enum[0]
+	}
+
 	switch s.kind() {
 	case "object":
 		fields := map[string]any{}

@@ -35,7 +35,7 @@ func TestUnconfirmed(t *testing.T) {
 	}
 	for _, m := range missing {
 		w := a.do("GET", m.path, "", m.headers...)
-		if p := problem(t, w, 503, fsm.Unavailable); w.Header().Get("Retry-After") == "" || !strings.Contains(p.Detail, "confirmed") {
+		if p := problem(t, w, 503, fsm.Unavailable); w.Header().Get("Retry-After") == "" || !strings.Contains(p.Detail, "may be incomplete") {
 			t.Errorf("%s: Retry-After %q, %s", m.path, w.Header().Get("Retry-After"), p.Detail)
 		}
 	}

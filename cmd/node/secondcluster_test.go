@@ -33,7 +33,8 @@ func TestEmptiedFirstNodeServesOnlyOnceAcknowledged(t *testing.T) {
 
 	cfg.PeerAddr = configs[0].PeerAddr
 	n = startWith(t, true, []config.Config{cfg})[0]
-	if reply := setThroughRedis(t, cfg.RedisAddr, n.LocalToken()); n.Cluster().State().HasUserData() {
+	reply := setThroughRedis(t, cfg.RedisAddr, n.LocalToken())
+	if n.Cluster().State().HasUserData() {
 		t.Fatalf("a Redis command at the start has stored something: %q", reply)
 	}
 	eventually(t, "the node to stop serving", func() bool { return n.Cluster().SecondCluster() != nil })
