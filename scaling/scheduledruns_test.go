@@ -140,3 +140,75 @@ func TestGroupWithOnlyACronGetsItsNewVersion(t *testing.T) {
 		})
 	}
 }
+
+// reportLastRun reports a state of the newest run, as its node would.
+func (w *volumeWorld) reportLastRun(state fsm.InstanceState) {
+	r := w.lastRun()
+	report := fsm.InstanceReport{ID: r.Instance, State: state}
+	if state.Terminal() {
+		report.ExitCode = new(143)
+	}
+	w.must(w.t, fsm.ReportInstances{Node: r.Node, NodeIncarnation: w.incarnation(), Reports: []fsm.InstanceReport{report}})
+}
+
+// beginLastRun places the newest run, and lets its command begin.
+func (w *volumeWorld) beginLastRun() {
+	w.tick()
+	w.reportLastRun(fsm.Starting)
+	w.reportLastRun(fsm.Running)
+}
+
+func (w *volumeWorld) runOldVersion() {
+	w.must(w.t, fsm.StartRun{Group: "web", Version: 2, Command: []string{"/task"}})
+}
+
+func TestTheNewVersionStartsOnVolumesAfterTheOldRunsHaveEnded(t *testing.T) {
+	for name, start := range map[string]func(*volumeWorld){"a cron": (*volumeWorld).fireCron, "a one-off command": (*volumeWorld).runOldVersion} {
+		t.Run(name, func(t *testing.T) {
+			w := newVolumeWorld(t)
+			start(w)
+			w.beginLastRun()
+
+			w.deploy(good)
+			w.run(5 * time.Second) // its node has not fetched the program yet
+			w.expectRun(fsm.RunRunning, 2, "")
+
+			w.prepare("")
+			w.run(time.Minute)
+			w.expectRun(fsm.RunStopping, 2, "may convert")
+			w.want("instances beside the run", len(w.living()), 0)
+			if r := w.rollout(); r.State != fsm.RolloutRunning || !strings.Contains(r.Waiting, "run 1 ") {
+				t.Errorf("the rollout is %s, and waits for %q", r.State, r.Waiting)
+			}
+
+			w.reportLastRun(fsm.Stopped)
+			w.until(fsm.RolloutSucceeded)
+			w.serving(map[int]int{3: 1})
+		})
+	}
+}
+
+func TestARolloutLeavesOtherRunsAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasOverlap    bool
+		before, after func(*volumeWorld)
+	}{
+		"a restart":                    {false, (*volumeWorld).fireCron, func(w *volumeWorld) { w.Must(fsm.RestartGroup{Group: "web"}) }},
+		"volumes with overlap":         {true, (*volumeWorld).fireCron, func(w *volumeWorld) { w.deploy(good) }},
+		"a user names the old version": {false, func(w *volumeWorld) { w.deploy(good); w.tick(); w.runOldVersion() }, func(*volumeWorld) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mounts := []fsm.VolumeMount{{Name: "data", Overlap: c.hasOverlap}}
+			w := &volumeWorld{world: newWorld(t, 1, fsm.Update{}, func(w *world) { w.mounts = mounts })}
+			w.reportVolume("")
+
+			c.before(w)
+			w.beginLastRun()
+			c.after(w)
+			w.prepare("")
+
+			w.until(fsm.RolloutSucceeded)
+			w.expectRun(fsm.RunRunning, 2, "")
+		})
+	}
+}

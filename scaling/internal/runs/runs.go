@@ -60,6 +60,8 @@ func planRun(g *group.Group, r *fsm.Run) outcome {
 		return outcome{}
 	case g.Spec.Deleting && !r.First: // a deleted group waits for its runFirst
 		return outcome{stopCause: "the group was deleted"}
+	case g.Volumes.MustLeave(r):
+		return outcome{stopCause: fmt.Sprintf("stopped for the rollout of %s, which may convert the data on the volumes", g.Spec.Release())}
 	case r.IsScheduled() && r.State.Unclaimed():
 		return planScheduled(g, r)
 	case r.State != fsm.RunPending: // it has a node

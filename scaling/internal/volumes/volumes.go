@@ -96,7 +96,43 @@ func (v *Volumes) Wait() string {
 	case n != nil && n.State == fsm.NodeStateDraining && v.group.Set != "":
 		return capacity.VolumeNodeText(n.Name, "is drained")
 	}
-	return cmp.Or(v.SharingWait(), v.writeCheckWait())
+	return cmp.Or(v.SharingWait(), v.writeCheckWait(), v.oldRunWait())
+}
+
+// MustLeave reports whether a living run must end before a rollout's version starts on the volumes, whose files that
+// version may convert. Such a run stops with the old instance, because waiting for it could delay an urgent fix by a day.
+func (v *Volumes) MustLeave(r *fsm.Run) bool {
+	s, release := v.ledger.State, v.group.Release()
+	rollout := s.ActiveRollout(v.group.Name)
+	if !v.Exist() || rollout == nil || r.Release.SameVersion(release) || r.First || s.IsLoadRun(r) {
+		return false
+	}
+
+	t := v.ledger.Template(r.Release)
+	mountsNothing := t != nil && len(t.Volumes) == 0
+	mayOverlap := s.MayOverlap(release) && s.MayOverlap(r.Release)
+	followsVersion := r.Cron != "" && r.State == fsm.RunPending
+	isChosen := r.Cron == "" && r.CreatedAt.After(rollout.StartedAt) // a user has asked for the other version
+	if mountsNothing || mayOverlap || followsVersion || isChosen {
+		return false
+	}
+
+	isActiveAndOld := func(i *fsm.Instance) bool { return i.State.Active() && i.Release() != release }
+	return !v.ledger.Instances[v.group.Name].Any(isActiveAndOld)
+}
+
+// oldRunWait names a run that [Volumes.MustLeave], or returns "".
+func (v *Volumes) oldRunWait() string {
+	if !v.Exist() {
+		return ""
+	}
+
+	for _, r := range v.ledger.State.LivingRuns(v.group.Name) {
+		if v.MustLeave(r) {
+			return fmt.Sprintf("run %d of %s must leave the volumes first", r.ID, r.Release)
+		}
+	}
+	return ""
 }
 
 // writeCheckWait says that the node has yet to find out whether the old version may start again, or returns "".
@@ -182,7 +218,7 @@ func (v *Volumes) ownerWait() string {
 
 // LaunchObstacle says why the state would refuse a launch of a release because of volumes, or returns "".
 func (v *Volumes) LaunchObstacle(r fsm.Release, t *fsm.Template) string {
-	if wait := cmp.Or(v.DumpWait(), v.ownerWait(), v.writeCheckWait()); wait != "" {
+	if wait := cmp.Or(v.DumpWait(), v.ownerWait(), v.writeCheckWait(), v.oldRunWait()); wait != "" {
 		return wait
 	}
 	if !v.Exist() && len(t.Volumes) == 0 {
