@@ -14,7 +14,7 @@ import (
 )
 
 // TestTrafficCheck takes instances out of the proxy and out of discovery by their traffic check, and brings one back.
-// None of them is replaced, and a rollout does not wait for the check.
+// None of them is replaced, and a rollout does not wait for the check if no old instance passes.
 func TestTrafficCheck(t *testing.T) {
 	t.Parallel()
 	inCI(t)
@@ -40,6 +40,8 @@ func TestTrafficCheck(t *testing.T) {
 		t.Errorf("the instances %v are now %v", ids, now)
 	}
 
+	n.postTo(a.Address, "/fail")
+	f.wantTrafficAt(n)
 	f.cli("deploy", "shop", "--traffic-check-http", "/never")
 	f.converged("shop")
 	for _, i := range f.active("shop") {

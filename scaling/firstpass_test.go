@@ -21,9 +21,10 @@ func withTrafficCheck(w *world) {
 	w.trafficCheck = &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/ready"}
 }
 
-// failingItsCheck returns an idle group whose newest version has just succeeded, without passing its traffic check.
+// failingItsCheck returns an idle group whose newest version has just succeeded, without passing its traffic check. It has
+// one instance, because the rollout of a larger group would stall.
 func failingItsCheck(t *testing.T, u fsm.Update, prepare ...func(*world)) *world {
-	w := newWorld(t, 2, u, append([]func(*world){withService, judged}, prepare...)...)
+	w := newWorld(t, 1, u, append([]func(*world){withService, judged}, prepare...)...)
 	w.noTraffic = true
 
 	withTrafficCheck(w)
@@ -68,7 +69,7 @@ func TestAVersionThatNeverPassesItsTrafficCheckIsRolledBack(t *testing.T) {
 	w.want("comparisons", w.watch().Comparisons, 1)
 
 	w.until(fsm.RolloutSucceeded)
-	w.serving(map[int]int{2: 2})
+	w.serving(map[int]int{2: 1})
 }
 
 func TestWaitingRequestsStartTheControlAtOnce(t *testing.T) {

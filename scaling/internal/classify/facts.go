@@ -34,6 +34,7 @@ func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time
 	f.Protections = protections(f)
 	f.Finding = finding(f)
 	f.ShardTrial = shardtrial.Of(s, row.Name)
+	f.NeedsTrafficCheck, f.TrafficCheckEnd = needsTrafficCheck(f)
 	f.IsMassFailure = failsTogether(f)
 	f.Previous = previousRelease(f)
 	f.IsUpdating = !f.Previous.IsZero() || f.Instances.Any(func(i *fsm.Instance) bool { return i.State.Active() && f.IsOutdated(i) })
@@ -119,6 +120,28 @@ func startWait(f *group.Facts) (wait string, wake time.Time) {
 		return "", time.Time{}
 	}
 	return fmt.Sprintf("%s (it starts anyway after %s)", wait, linkPatience), deadline
+}
+
+// needsTrafficCheck reports whether the rollout waits for the traffic checks of its new instances, and until when. It waits
+// while an old instance gets traffic. If only one does, that may be a primary which holds the lock for which the new ones
+// wait, so the wait ends a deadline after the launch of the oldest that fails. So does the wait of a rollback.
+// Trials on shards have their own rule.
+func needsTrafficCheck(f *group.Facts) (needs bool, end time.Time) {
+	if f.Rollout == nil || f.RoutesByShard() {
+		return false, end
+	}
+
+	serving := f.Instances.Count(func(i *fsm.Instance) bool { return f.IsOutdated(i) && i.GetsTraffic() && !f.State.IsOnDownNode(i) })
+	first := slices.IndexFunc(f.Instances, func(i *fsm.Instance) bool { return !f.IsOutdated(i) && i.Traffic == fsm.CheckFailing })
+	switch {
+	case serving == 0 || first < 0:
+		return false, end
+	case serving > 1 && f.IsTrying():
+		return true, end
+	}
+
+	end = f.IfAhead(f.Instances[first].LaunchedAt.Add(f.Spec.Update.DeadlineOrDefault()))
+	return !end.IsZero(), end
 }
 
 // previousRelease returns the release to which the group would roll back, or zero.

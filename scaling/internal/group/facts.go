@@ -77,6 +77,10 @@ type Facts struct {
 	Finding *canary.Finding
 	// ShardTrial is set while a rollout moves the shards by which the group routes between two versions.
 	ShardTrial *shardtrial.Trial
+	// NeedsTrafficCheck is set while a new instance must pass its traffic check before it replaces an old one.
+	// TrafficCheckEnd is when the rollout goes on without that; zero for never.
+	NeedsTrafficCheck bool
+	TrafficCheckEnd   time.Time
 }
 
 // HasFinding reports whether the proxies have reported on the group's present comparison.

@@ -136,9 +136,19 @@ func (g *Group) MainSide() Side {
 // ServingSince returns when a serving instance last became healthy.
 func ServingSince(i *fsm.Instance) time.Time { return compare.Later(i.Since, i.HealthSince) }
 
-// HasBaked reports whether an instance has been healthy for long enough to replace an old one.
+// HasBaked reports whether an instance may replace an old one: it has been healthy for long enough, and can take its traffic.
 func (g *Group) HasBaked(i *fsm.Instance) bool {
-	return (i.Serves() && !g.Now.Before(ServingSince(i).Add(g.BakeTime()))) || g.Early[i]
+	return (g.IsPastBakeTime(i) && !g.AwaitsTrafficCheck(i)) || g.Early[i]
+}
+
+// IsPastBakeTime reports whether an instance has been healthy for the bake time.
+func (g *Group) IsPastBakeTime(i *fsm.Instance) bool {
+	return i.Serves() && !g.Now.Before(ServingSince(i).Add(g.BakeTime()))
+}
+
+// AwaitsTrafficCheck reports whether a new instance may replace no old one, because it fails its traffic check.
+func (g *Group) AwaitsTrafficCheck(i *fsm.Instance) bool {
+	return g.NeedsTrafficCheck && i.Traffic == fsm.CheckFailing
 }
 
 // NumBaked returns the number of usable instances of the group's release that have baked.
@@ -149,6 +159,9 @@ func (g *Group) NextBake(s Side) (wake time.Time) {
 	for _, i := range g.Usable[s] {
 		if i.Serves() {
 			wake = compare.Sooner(wake, g.IfAhead(ServingSince(i).Add(g.BakeTime())))
+		}
+		if g.AwaitsTrafficCheck(i) {
+			wake = compare.Sooner(wake, g.TrafficCheckEnd)
 		}
 	}
 	return wake

@@ -89,7 +89,7 @@ func awaitedTurn(g *group.Group) string {
 }
 
 // advanceReplacing adds the progress of a rolling update to the command: how many instances are replaced, and which
-// protected instance the rollout waits for. It also says whether the rollout has stalled.
+// protected instance or traffic check the rollout waits for. It also says whether the rollout has stalled.
 func advanceReplacing(g *group.Group, c fsm.AdvanceRollout, placed capacity.Placement) (_ fsm.AdvanceRollout, s stall) {
 	progressAt := g.Rollout.ProgressAt
 	if c.State == fsm.RolloutRollingBack { // a rollback records no count, so each instance that starts is its progress
@@ -106,10 +106,23 @@ func advanceReplacing(g *group.Group, c fsm.AdvanceRollout, placed capacity.Plac
 	switch {
 	case isEndless:
 		s.reason = wait
+	case wait == "" && g.Usable[own].Where(g.AwaitsTrafficCheck).Any(g.IsPastBakeTime):
+		c.Waiting, s = trafficCheckWait(g, progressAt)
 	case wait == "" && g.Rollout.Waiting == "": // the deadline begins anew after a wait
 		s = replacingStall(g, placed, progressAt)
 	}
 	return c, s.orAt(g.NextBake(own))
+}
+
+// trafficCheckWait describes the wait for a new instance's traffic check. Only a wait without an end can stall.
+func trafficCheckWait(g *group.Group, progressAt time.Time) (wait string, s stall) {
+	if end := g.TrafficCheckEnd; !end.IsZero() {
+		return fmt.Sprintf("%s, until %s UTC at most", awaitsTrafficCheck, end.UTC().Format(time.DateTime)), s
+	}
+
+	deadline := progressAt.Add(g.BakeTime() + g.Spec.Update.DeadlineOrDefault())
+	const advice = "; fix the program or its check, and deploy again. If it can pass only after old instances have stopped, raise --max-unavailable"
+	return awaitsTrafficCheck, stallAfter(g, deadline, awaitsTrafficCheck+advice)
 }
 
 // replacingStall says why a rollout that replaces instances has stalled. progressAt is when it last made progress.

@@ -55,7 +55,7 @@ func readyToCount(g *group.Group, advances bool) (ready instance.List, wake time
 		since := group.ServingSince(i)
 		mayCount := advances || since.Before(g.Rollout.ProgressAt) || g.HasBaked(i)
 		switch readyAt := since.Add(overlapAfter); {
-		case !mayCount:
+		case !mayCount, g.AwaitsTrafficCheck(i):
 		case g.Now.Before(readyAt):
 			wake = compare.Sooner(wake, readyAt)
 		default:
