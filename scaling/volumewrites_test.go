@@ -51,7 +51,7 @@ func TestOnlyAUserStartsTheOldVersionOnWrittenFiles(t *testing.T) {
 			w.prepare("")
 			w.keepsOldVersionOff()
 			w.until(fsm.RolloutFailed)
-			w.says("may have converted its data; to roll back anyway: paceline group rollback web")
+			w.says("may have converted them; to roll back anyway: paceline group rollback web")
 
 			w.must(t, fsm.RollBackGroup{Group: "web"})
 			w.until(fsm.RolloutRolledBack)
