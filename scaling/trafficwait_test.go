@@ -47,7 +47,6 @@ func TestARolloutWaitsForTheTrafficCheck(t *testing.T) {
 		"one instance":      {1, fsm.Update{}, 1},
 		"overlapping bakes": {6, fsm.Update{}, 6},
 		"stops first":       {3, fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}, 2},
-		"blue/green":        {2, blueGreen, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, c.size, c.update, served, judged)
@@ -97,4 +96,14 @@ func TestAPrimaryIsReplacedAfterOneDeadline(t *testing.T) {
 			t.Errorf("with %d standbys, the rollout took another %s", standbys, took)
 		}
 	}
+}
+
+func TestABlueGreenSwitchWaitsForTheTrafficCheck(t *testing.T) {
+	w := newWorld(t, 2, blueGreen)
+	withTrafficCheck(w)
+	w.deploy(good)
+
+	w.run(30 * time.Second)
+	w.want("the new version's share", w.rollout().Share, 0)
+	w.warmUp()
 }

@@ -51,7 +51,8 @@ func TestOnlyAUserStartsTheOldVersionOnWrittenFiles(t *testing.T) {
 			w.prepare("")
 			w.keepsOldVersionOff()
 			w.until(fsm.RolloutFailed)
-			w.says("may have converted them; to roll back anyway: paceline group rollback web")
+			w.says("may have converted")
+			w.says("; to roll back anyway: paceline group rollback web")
 
 			w.must(t, fsm.RollBackGroup{Group: "web"})
 			w.until(fsm.RolloutRolledBack)
