@@ -329,6 +329,7 @@ func TestPinnedAndFrozenShardsStayWithABusyOwner(t *testing.T) {
 
 		rates := evenRates(16, 1)
 		rates[own[0]] = 100
+		rates[own[1]] = 80 // a plan that counted on moving it would leave the others
 		f.setRates(rates)
 		f.wantNoMoves("in a frozen keyspace", untilRelief)
 
