@@ -41,7 +41,7 @@ func TestOldVersionStaysOffConvertedFiles(t *testing.T) {
 
 	for _, c := range []struct{ program, says, notes string }{
 		{"exit(3)", "rolled back to v1", "one, two, three"},
-		{notesConverter, "files changed while db v2 ran", "v2:one, two, three"},
+		{notesConverter, "files changed while db v3 ran", "v2:one, two, three"},
 	} {
 		out, code := paceline(t.Context(), "deploy", "db", "--arg", "-c", "--arg", c.program, "--endpoint", f.nodes[0].api())
 		if code != 1 || !strings.Contains(out, c.says) {
