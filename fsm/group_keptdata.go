@@ -42,7 +42,10 @@ func (tx *Tx) rememberProject(g *Group) {
 
 	project := cmp.Or(g.Project, noProject)
 	if k, exists := tx.DurableData(g.Name); exists {
-		tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) { k.FormerProject, k.FormerShardKey = project, g.durableShardKey() })
+		tx.edit(&tx.State.Keyspaces, k, func(k *Keyspace) {
+			k.FormerProject = project
+			k.FormerShardKey = cmp.Or(g.durableShardKey(), k.FormerShardKey)
+		})
 	}
 	if vs, exists := tx.VolumeSets.Get(g.Name); exists {
 		tx.edit(&tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.FormerProject = project })
@@ -54,7 +57,23 @@ func (g *Group) durableShardKey() string {
 	if !g.Service.IsDurable() {
 		return ""
 	}
-	return g.Service.RouteByShard.Key
+	return g.EffectiveShardKey()
+}
+
+// EffectiveShardKey describes everything that decides which part of a request is its key; "" for a group without a shard
+// key. The text is stored, and compared with that of later groups.
+func (g *Group) EffectiveShardKey() string {
+	s := g.Service
+	if s == nil || s.RouteByShard == nil {
+		return ""
+	}
+
+	key := s.RouteByShard.Key
+	depth := strings.Count(strings.TrimRight(s.PathPrefix, "/"), "/")
+	if s.StripPathPrefix && depth > 0 && strings.HasPrefix(key, "path:") {
+		return frozen.Sprintf("%s after a stripped prefix of depth %d", key, depth)
+	}
+	return key
 }
 
 // rememberProjects is rememberProject for the groups of the live state that a restore has removed.

@@ -209,3 +209,41 @@ func TestKeptKeysAreAdoptedOnlyWithTheirShardKey(t *testing.T) {
 	same.Group.AdoptData = true
 	c.Must(same)
 }
+
+func TestKeptKeysAreAdoptedOnlyWithTheirStrippedPrefix(t *testing.T) {
+	for name, k := range map[string]struct {
+		prefix                         string
+		strips, hadOtherUse, isRefused bool
+	}{
+		"the same prefix":                    {"/api", true, false, false},
+		"another prefix of that depth":       {"/v2", true, false, false},
+		"a deeper prefix":                    {"/api/v2", true, false, true},
+		"no stripping":                       {"/api", false, false, true},
+		"after a group without durable keys": {"/api", false, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			app := func(prefix string, strips bool) fsm.Command {
+				cmd := appWith(true)
+				cmd.Group.AdoptData = true
+				s := cmd.Group.Group.Service
+				s.RouteByShard.Key, s.PathPrefix, s.StripPathPrefix = "path:1", prefix, strips
+				return cmd
+			}
+
+			c := newPlanningCluster()
+			c.Must(app("/api", true))
+			removeGroup(c, "app")
+			if k.hadOtherUse {
+				plain := appWith(false)
+				plain.Group.AdoptData = true
+				c.Must(plain)
+				removeGroup(c, "app")
+			}
+
+			_, err := c.Propose(t.Context(), app(k.prefix, k.strips))
+			if (err != nil) != k.isRefused || (err != nil && !strings.Contains(err.Error(), "path:1 after a stripped prefix of depth 1")) {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}

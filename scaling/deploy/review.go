@@ -84,8 +84,8 @@ func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
 
 	// The data outlives its route and does not record its key, so a route that returns counts as a new key.
 	_, hasData := before.DurableData(i.Name)
-	was, is := shardKeyOf(old), shardKeyOf(next)
-	hasNewKey := is.source != "" && is != was
+	was, is := old.EffectiveShardKey(), next.EffectiveShardKey()
+	hasNewKey := is != "" && is != was
 	if hasData && hasNewKey {
 		fields = append(fields, fieldShardKey)
 	}
@@ -94,26 +94,6 @@ func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
 		fields = append(fields, TemplateDrops(running, i.GroupTemplate())...)
 	}
 	return fields
-}
-
-// shardKey is everything that decides which part of a request is its key. It is zero for a group without a shard key.
-type shardKey struct {
-	source string
-	// strippedSegments precede the segment that "path:1" selects.
-	strippedSegments int
-}
-
-func shardKeyOf(g *fsm.Group) shardKey {
-	s := g.Service
-	if s == nil || s.RouteByShard == nil {
-		return shardKey{}
-	}
-
-	key := shardKey{source: s.RouteByShard.Key}
-	if s.StripPathPrefix && strings.HasPrefix(key.source, "path:") {
-		key.strippedSegments = strings.Count(strings.TrimRight(s.PathPrefix, "/"), "/")
-	}
-	return key
 }
 
 // TemplateDrops returns the part of [Drops] that a group loses by changing from one template version to another.
