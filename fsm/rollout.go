@@ -100,6 +100,9 @@ type Rollout struct {
 	// BaseSize is the number of instances that the group had when the rollout, or its rollback, began; at least 1.
 	// If the desired size does not fit, maxUnavailable counts from it. It is omitted for a group's first rollout.
 	BaseSize int `json:"baseSize,omitempty"`
+	// ServedBySeveral is true if several instances got traffic when the rollout began, so that none of them was a lone
+	// primary. It is set at feature level 17 and later, for a version that has a traffic check.
+	ServedBySeveral bool `json:"servedBySeveral,omitempty"`
 	// Run is the ID of the version's runFirst run, which must complete before the first launch.
 	Run int `json:"run,omitempty"`
 	// Shares are the percentages of traffic that the new release must serve, stage by stage, before old instances
@@ -254,6 +257,7 @@ func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
 	r.StartedAt, r.ProgressAt, r.JudgedFrom = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time
 	if tx.Groups.Has(g.Name) {
 		r.BaseSize = tx.baseSize(g.Name, tx.ActiveRollout(g.Name))
+		r.ServedBySeveral = tx.isServedBySeveral(g.Name, r.To)
 	}
 	if last := tx.LastRollout(r.Group); last != nil {
 		r.ID = last.ID + 1

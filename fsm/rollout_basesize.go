@@ -29,6 +29,26 @@ func (tx *Tx) baseSize(group string, unfinished *Rollout) int {
 	return max(1, active)
 }
 
+// isServedBySeveral returns the [Rollout.ServedBySeveral] of a rollout that begins now. It keeps the value of an unfinished
+// rollout, which may have stopped some of the instances.
+func (tx *Tx) isServedBySeveral(group string, to Release) bool {
+	t, err := tx.TemplateAt(to.Template, to.Version)
+	if tx.Level() < LevelDefaults || err != nil || t.TrafficCheck == nil {
+		return false
+	}
+	if unfinished := tx.ActiveRollout(group); unfinished != nil && unfinished.ServedBySeveral {
+		return true
+	}
+
+	serving := 0
+	for _, i := range tx.InstancesOf(group) {
+		if i.GetsTraffic() && !i.IsControl() && !tx.IsOnDownNode(i) {
+			serving++
+		}
+	}
+	return serving > 1
+}
+
 // failedInPlace counts the instances that have failed during a rollout, on a ready node where the group has launched nothing since.
 func (s *State) failedInPlace(r *Rollout) (n int) {
 	launchedAt := map[string]time.Time{}
