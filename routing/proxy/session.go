@@ -103,12 +103,12 @@ func (s *sessionState) openTicket() {
 	if cookie == nil {
 		cookie = http1.CookieValue(s.k.req.Fields, c.name)
 	}
-	if cookie == nil {
+	if len(cookie) == 0 { // a logout may leave an empty cookie
 		return
 	}
 
 	t, err := s.k.p.sessionKeys().Open(s.k.t.group, cookie, s.k.p.unix())
-	s.hasOwnCookie = errors.Is(err, session.ErrMalformed) && !s.hasStickyCookie
+	s.hasOwnCookie = errors.Is(err, session.ErrMalformed) && !s.hasStickyCookie && !s.isFormerID(cookie)
 	switch {
 	case err == nil:
 		s.accept(&t)
@@ -119,6 +119,13 @@ func (s *sessionState) openTicket() {
 	default:
 		s.k.t.events.badCookies.Add(1)
 	}
+}
+
+// isFormerID reports whether a cookie is an id that a proxy issued while the service had another strategy. Its stamp shows
+// that even without a signature. Under a custom name, the program may have adopted the id as its own.
+func (s *sessionState) isFormerID(cookie []byte) bool {
+	c := &s.k.t.cookie
+	return !c.isCustom && session.HasIssuedForm(string(cookie)) && http1.CookieValue(s.k.req.Fields, c.stampName) != nil
 }
 
 // accept makes a cookie's ticket that of the request.

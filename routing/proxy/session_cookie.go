@@ -126,12 +126,13 @@ func (s *sessionState) needsStickyName(own programCookie) bool {
 // plain name is deleted there, or it would bring the session back after a logout.
 func (s *sessionState) addTicket(resp *http1.Response, own programCookie) {
 	plainName, name := s.k.t.cookie.name, s.ticketName(own)
-	isLogout := !s.isNew && findProgramCookie(resp, name).isSet
+	hasPlainTicket := !s.hasStickyCookie && !s.hasOwnCookie && len(http1.CookieValue(s.k.req.Fields, plainName)) > 0
+	deletesPlainTicket := hasPlainTicket && own.isSet && own.value == ""
+	isLogout := !s.isNew && (deletesPlainTicket || findProgramCookie(resp, name).isSet)
 	if !isLogout {
 		s.addLastingCookie(resp, s.appendValue([]byte(name+"=")))
 	}
 
-	hasPlainTicket := !s.hasStickyCookie && !s.hasOwnCookie && http1.CookieValue(s.k.req.Fields, plainName) != nil
 	if hasPlainTicket && name != plainName && !own.isSet {
 		s.addCookie(resp, []byte(plainName+"="), 0)
 	}

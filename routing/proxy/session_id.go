@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"bytes"
-	"net/url"
 	"strconv"
 	"strings"
 
@@ -113,9 +112,9 @@ func (s *sessionState) mayPredateSigning() bool {
 	return s.k.p.sessionTime().Sub(until) < window || (data != nil && data.UpdatedAt.Before(until))
 }
 
-// isEcho reports whether an id that the program sets is one that the client has sent, and the proxy has not accepted.
+// isEcho reports whether an id that the program sets may be one that the client has sent, and the proxy has not accepted.
 // A program that extends its cookie's life sets it again, which must not let the client choose its id. The program may
-// read any cookie of the name, and may unquote or unescape it.
+// read any cookie of the name, in any case. Frameworks decode escapes in many ways, so a value that is no id may stand for any.
 func (s *sessionState) isEcho(id string) bool {
 	if id == s.id {
 		return false
@@ -127,8 +126,9 @@ func (s *sessionState) isEcho(id string) bool {
 		}
 		for pair := range strings.SplitSeq(string(f.Value), ";") {
 			name, value, _ := strings.Cut(pair, "=")
-			value, _ = url.QueryUnescape(value) // empty if it is malformed
-			if strings.TrimSpace(name) == s.k.t.cookie.name && strings.Trim(value, "\" \t") == id {
+			value = strings.Trim(value, "\" \t")
+			mayBeID := value == id || (value != "" && !session.ValidID(value))
+			if mayBeID && strings.EqualFold(strings.TrimSpace(name), s.k.t.cookie.name) {
 				return true
 			}
 		}

@@ -84,12 +84,23 @@ func TestAProgramThatRepeatsARefusedIDDoesNotSignIt(t *testing.T) {
 		"paceline=%61nna",
 		"paceline=anna; paceline.new=" + issued,
 		"paceline=" + issued + "; paceline=anna",
+		"paceline=" + issued + `; paceline="\141nna"`,
+		"paceline=" + issued + "; Paceline=anna",
 	} {
 		v := s.visitor()
 		v.get("Cookie: "+cookies, "Sec-Fetch-Dest: image", "X-Respond: Set-Cookie: paceline=anna; Max-Age=60")
 		if v.get() == "anna" {
 			t.Errorf("a client has chosen its ID with %s", cookies)
 		}
+	}
+}
+
+func TestAProgramReplacesAQuotedID(t *testing.T) {
+	s := newSessionSite(t, shared)
+	v := s.visitor()
+	v.get(`Cookie: paceline="`+s.visitor().get()+`"`, "X-Respond: Set-Cookie: paceline=anna; Max-Age=60")
+	if got := v.get(); got != "anna" {
+		t.Errorf("the session is %s", got)
 	}
 }
 
@@ -224,19 +235,42 @@ func TestAStickyCookieLeavesAnEarlierLoginAlone(t *testing.T) {
 }
 
 func TestDeletingARenamedStickyCookieEndsTheSession(t *testing.T) {
-	for _, pagesBefore := range []int{0, 1} {
+	for _, c := range []struct {
+		pagesBefore int
+		deleted     string
+	}{{0, "till"}, {0, "till.sticky"}, {1, "till.sticky"}} {
 		s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
 		s.script("b", respondsAsAsked)
 		v := s.visitor()
 		id := v.get()
 
 		s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
-		for range pagesBefore {
+		for range c.pagesBefore {
 			v.get()
 		}
-		v.get("X-Respond: Set-Cookie: till.sticky=; Max-Age=0")
+		v.get("X-Respond: Set-Cookie: " + c.deleted + "=; Max-Age=0")
 		if v.get() == id {
-			t.Errorf("after %d pages, the session survives a logout", pagesBefore)
+			t.Errorf("after %d pages, the session survives the deletion of %s", c.pagesBefore, c.deleted)
+		}
+	}
+}
+
+func TestATicketReplacesACookieThatIsNotThePrograms(t *testing.T) {
+	hexID := strings.Repeat("5a", 16)
+	for _, c := range []struct {
+		name, cookies string
+		isReplaced    bool
+	}{
+		{"an ID of another strategy", "paceline=" + hexID + "; paceline.expires=1", true},
+		{"emptied by a logout", "paceline=", true},
+		{"a login that looks like an ID", "paceline=" + hexID, false},
+		{"an ID that the program has set", "paceline=anna; paceline.expires=1", false},
+	} {
+		v := newSessionSite(t, sticky).visitor()
+		id := v.get("Cookie: " + c.cookies)
+		v.get("X-Respond: Set-Cookie: paceline=; Max-Age=0")
+		if hasEnded := v.get() != id; hasEnded != c.isReplaced {
+			t.Errorf("%s: a logout has ended the session: %v", c.name, hasEnded)
 		}
 	}
 }
