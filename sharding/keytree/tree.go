@@ -247,9 +247,3 @@ func (t *Tree) Drain(yield func(Ref)) {
 		}
 	}
 }
-
-// Sample returns some entry of a tree that is not empty. pick chooses a number from 0 to n-1.
-func (t *Tree) Sample(pick func(n int) int) Ref {
-	_, l, _ := t.leaves.GetAt(pick(t.leaves.Len()))
-	return l.ref(pick(l.len()))
-}

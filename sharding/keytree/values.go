@@ -68,3 +68,24 @@ func (t *Tree) nextWithValues(from string) (fence string, exists bool) {
 	})
 	return fence, exists
 }
+
+// sampleTries bounds the cost of a sample among leaves that are mostly tombstones.
+const sampleTries = 8
+
+// SampleKey returns the key of some value, or of a tombstone in the leaf of one. It reports false if the tree has no value.
+// pick chooses a number from 0 to n-1.
+func (t *Tree) SampleKey(pick func(n int) int) (key string, exists bool) {
+	if t.withValues.Len() == 0 {
+		return "", false
+	}
+
+	var r Ref
+	for range sampleTries { // or the last value of a leaf would be chosen as often as all values of a full one
+		fence, _ := t.withValues.GetAt(pick(t.withValues.Len()))
+		_, l := t.find(fence)
+		if r = l.ref(pick(l.len())); !r.Deleted() {
+			break
+		}
+	}
+	return r.Key(), true
+}

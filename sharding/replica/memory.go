@@ -67,11 +67,11 @@ func (r *Replica) size(tallyOf func(*table) tally) Size {
 // ScanAround yields each of the newest values once. It begins at a place that pick chooses, by numbers from 0 to n-1, and wraps around.
 func (v items) ScanAround(pick func(n int) int, yield func(item) bool) {
 	t := v.r.table
-	if t.keys.IsEmpty() {
+	first, exists := t.keys.SampleKey(pick)
+	if !exists {
 		return
 	}
 
-	first := t.keys.Sample(pick).Key()
 	more := true
 	t.keys.AscendValues(first, func(r keytree.Ref) bool {
 		more = yield(unpack(r))

@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -33,6 +34,31 @@ func TestAScanRestsOnTheDeletionsThatItPasses(t *testing.T) {
 		if deletion := r.PutNext(&replica.Entry{Key: key, Deleted: true}, false); scan() != deletion {
 			t.Errorf("the scan does not rest on the deletion of %s", key)
 		}
+	}
+}
+
+func TestScanAroundBeginsAnywhereBesideTombstones(t *testing.T) {
+	r, random := replica.New(replica.ID{}, nil, replica.Limits{}), rand.New(rand.NewPCG(1, 2))
+	for n := range 20_000 {
+		r.PutNext(&replica.Entry{Key: fmt.Sprintf("queue/%05d", n), Deleted: true}, true)
+	}
+	r.Items().ScanAround(random.IntN, func(i logged.Item) bool {
+		t.Errorf("%s is no value", i.Key)
+		return false
+	})
+
+	for n := range 1000 {
+		r.PutNext(&replica.Entry{Key: fmt.Sprintf("user/%03d", n)}, true)
+	}
+	firsts := map[string]bool{}
+	for range 100 {
+		r.Items().ScanAround(random.IntN, func(i logged.Item) bool {
+			firsts[i.Key] = true
+			return false
+		})
+	}
+	if len(firsts) < 85 {
+		t.Errorf("100 scans begin at %d different keys", len(firsts))
 	}
 }
 
