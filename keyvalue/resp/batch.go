@@ -14,8 +14,8 @@ import (
 type batch struct {
 	commands []store.Command
 	parts    []part // what their answers belong to
-	// repeatable has the keys of the MGETs that may be too large for one response.
-	repeatable map[string]bool
+	// mayRepeat says that an MGET may be too large for one response. Only reads follow it.
+	mayRepeat bool
 }
 
 // part is a command of the client that waits for the answers of a part of the batch.
@@ -127,7 +127,7 @@ func inOrder(b []byte, answers [][]byte, order []int, places map[int][]int, coun
 	return b
 }
 
-// flush has the batch carried out, and answers its commands.
+// flush has the batch carried out, and answers its commands. It may renew the deadline, which cancels ctx.
 func (c *client) flush(ctx context.Context) {
 	if c.receipts != nil {
 		c.reportReceivers()
@@ -135,14 +135,34 @@ func (c *client) flush(ctx context.Context) {
 	if len(c.batch.commands) == 0 || c.planned != nil {
 		return
 	}
-	answers := c.execute(ctx, c.batch.commands)
-	c.repeatLargeReads(ctx, c.batch.commands, answers)
-	for _, p := range c.batch.parts {
-		c.respond(p, answers[:p.commands])
-		answers = answers[p.commands:]
-	}
+	c.respondToBatch(c.execute(ctx, c.batch.commands))
 	clear(c.batch.commands) // or an idle connection keeps its last values
 	c.batch = batch{commands: c.batch.commands[:0], parts: c.batch.parts[:0]}
+}
+
+// respondToBatch responds to the batch's commands in order. The reads after a repeated MGET are repeated too, or they could
+// return older values than it does.
+func (c *client) respondToBatch(answers []store.Answer) {
+	list, isOvertaken := c.batch.commands, false
+	for _, p := range c.batch.parts {
+		own, ownAnswers := list[:p.commands], answers[:p.commands]
+		list, answers = list[p.commands:], answers[p.commands:]
+		if isOvertaken {
+			ownAnswers = c.execute(c.deadline.next(), own)
+		}
+
+		isRepeated := c.repeatLargeRead(own, ownAnswers)
+		c.respond(p, ownAnswers)
+		if !isRepeated {
+			continue
+		}
+
+		isOvertaken = true
+		if err := c.sendEarly(); err != nil {
+			c.ends = true
+			return
+		}
+	}
 }
 
 // respond makes the response to a command from the answers of its shards.

@@ -17,8 +17,8 @@ type deadline struct {
 	began  time.Time
 }
 
-// next returns the context for the commands that have just arrived, or for the next step of KEYS or FLUSHDB, whose time grows
-// with the keyspace. It may cancel the previous context.
+// next returns the context for the commands that have just arrived, or for the next step of KEYS, FLUSHDB or a large MGET,
+// whose time grows with the data. It may cancel the previous context.
 func (d *deadline) next() context.Context {
 	if d.ctx != nil && time.Since(d.began) < deadlineSlack {
 		return d.ctx

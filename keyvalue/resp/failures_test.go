@@ -2,12 +2,14 @@ package resp_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
@@ -17,6 +19,8 @@ type faultyStore struct {
 	fault func(store.Command) *store.Answer
 	// before, if set, is called before each list of commands is sent.
 	before func()
+	// latency is how long each list of commands travels.
+	latency time.Duration
 	// buffers counts the reservations for large requests.
 	buffers atomic.Int64
 }
@@ -31,6 +35,9 @@ func (s *faultyStore) ReserveBuffer(context.Context) (release func()) {
 func (s *faultyStore) Do(ctx context.Context, keyspace string, list ...store.Command) []store.Answer {
 	if s.before != nil {
 		s.before()
+	}
+	if s.latency > 0 && !async.Sleep(ctx, s.latency) {
+		return slices.Repeat([]store.Answer{{Err: ctx.Err()}}, len(list))
 	}
 	if s.fault == nil {
 		return s.Store.Do(ctx, keyspace, list...)

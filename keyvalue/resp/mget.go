@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/tidwall/redcon"
 
@@ -31,50 +30,56 @@ func mget(x *exec) {
 
 func isTooLarge(a store.Answer) bool { return bytes.HasPrefix(a.Text, []byte("-"+valuesTooLarge)) }
 
-// keepOrder sends the batch before a write to a key that one of its MGETs may have to read again.
+// keepOrder sends the batch before any write that would overtake an MGET which has to be repeated.
 func (c *client) keepOrder(ctx context.Context, cmd *command, keys [][]byte) {
-	mayRepeat := func(key []byte) bool { return c.batch.repeatable[string(key)] }
-	if !cmd.reads && slices.ContainsFunc(keys, mayRepeat) {
+	if !cmd.reads && c.batch.mayRepeat {
 		c.flush(ctx)
 	}
-
-	if cmd.name == "mget" && len(keys) > maxUndivided && !c.isSingle {
-		c.batch.markRepeatable(keys)
+	if isDivisible(cmd, keys) {
+		c.batch.mayRepeat = true
 	}
 }
 
-func (b *batch) markRepeatable(keys [][]byte) {
-	if b.repeatable == nil {
-		b.repeatable = make(map[string]bool, len(keys))
-	}
-	for _, key := range keys {
-		b.repeatable[string(key)] = true
-	}
+func isDivisible(cmd *command, keys [][]byte) bool {
+	return cmd.name == "mget" && len(keys) > maxUndivided
 }
 
-// repeatLargeReads replaces the answers of the MGETs that were too large.
-func (c *client) repeatLargeReads(ctx context.Context, list []store.Command, answers []store.Answer) {
+// repeatLargeRead replaces the answers of the shards for which one MGET was too large, and reports whether there were any.
+func (c *client) repeatLargeRead(list []store.Command, answers []store.Answer) (isRepeated bool) {
 	budget := maxListedBytes
 	for i, a := range answers {
 		if !isTooLarge(a) {
 			continue
 		}
 		cmd, _, keys := decode(list[i].Text)
-		if cmd.name != "mget" || len(keys) <= maxUndivided { // a script can return any error
+		if !isDivisible(cmd, keys) { // a script can return any error
 			continue
 		}
 
 		r := dividedRead{c: c, whole: list[i], budget: budget}
-		if r.readHalves(ctx, keys) {
-			answers[i] = store.Answer{Text: r.found.appendTo(nil)}
-			budget -= r.found.bytes
-		} else {
-			answers[i] = r.failure
+		if !r.readHalves(keys) {
+			for shard := range answers {
+				answers[shard] = r.failure
+			}
+			return true
 		}
+		answers[i] = store.Answer{Text: r.found.appendTo(nil)}
+		budget -= r.found.bytes
+		isRepeated = true
 	}
+	return isRepeated
 }
 
-// dividedRead is one shard's part of an MGET, which is read in several steps.
+// sendEarly writes the responses so far in the middle of a pipeline, so that those of its large MGETs do not add up in
+// memory. It renews the deadline, because the client may read slowly.
+func (c *client) sendEarly() error {
+	c.replaceClusterDown(0, notReplayable)
+	err := c.send()
+	c.deadline.next()
+	return err
+}
+
+// dividedRead is one shard's part of an MGET, which is read in several steps, each with its own deadline.
 type dividedRead struct {
 	c       *client
 	whole   store.Command
@@ -83,18 +88,18 @@ type dividedRead struct {
 	failure store.Answer
 }
 
-func (r *dividedRead) readHalves(ctx context.Context, keys [][]byte) (ok bool) {
+func (r *dividedRead) readHalves(keys [][]byte) (ok bool) {
 	middle := len(keys) / 2
-	return r.read(ctx, keys[:middle]) && r.read(ctx, keys[middle:])
+	return r.read(keys[:middle]) && r.read(keys[middle:])
 }
 
-func (r *dividedRead) read(ctx context.Context, keys [][]byte) (ok bool) {
+func (r *dividedRead) read(keys [][]byte) (ok bool) {
 	step := r.whole
 	step.Key, step.Text = string(keys[0]), Encode("mget", keys...)
-	a := r.c.execute(ctx, []store.Command{step})[0]
+	a := r.c.execute(r.c.deadline.next(), []store.Command{step})[0]
 	switch {
 	case isTooLarge(a) && len(keys) > maxUndivided:
-		return r.readHalves(ctx, keys)
+		return r.readHalves(keys)
 	case !hasSucceeded(a):
 		r.failure = a
 		return false

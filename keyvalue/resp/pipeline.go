@@ -12,6 +12,9 @@ const peekTime = time.Millisecond
 
 const clusterDown = "-CLUSTERDOWN"
 
+// notReplayable replaces CLUSTERDOWN at the beginning of a pipeline that the client must not repeat.
+const notReplayable = "ERR this command was not executed, but later ones of its pipeline may have been:"
+
 // input is what a client sends, with one byte of lookahead.
 type input struct {
 	conn   net.Conn
@@ -46,7 +49,7 @@ func (c *client) preventReplay(list [][][]byte, isCut bool) {
 		return
 	}
 	if isCut || slices.ContainsFunc(list[1:], c.mayWrite) || c.in.hasMore() {
-		c.replaceClusterDown(0, "ERR this command was not executed, but later ones of its pipeline may have been:")
+		c.replaceClusterDown(0, notReplayable)
 	}
 }
 

@@ -370,7 +370,7 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		if len(c.batch.commands) > 0 || string(lower) != "publish" {
 			c.flush(ctx)
 		}
-		own.run(c, ctx, args)
+		own.run(c, c.deadline.ctx, args) // a flush may renew it
 		if c.subscriber != nil {
 			c.reviewSubscriber()
 		}
