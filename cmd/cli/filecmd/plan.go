@@ -246,6 +246,9 @@ func ShowDiff(out *output.Printer, plan *fsm.Plan, lastLine string) error {
 
 func changeTexts(i *fsm.PlanItem) (texts []string) {
 	for _, c := range i.Changes {
+		if i.Result == fsm.PlanChanged {
+			c = spec.NameOmittedValue(c)
+		}
 		texts = append(texts, changeText(c))
 	}
 	return texts

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -244,8 +245,17 @@ func (r Resource[T]) existsHint(names []string, d Document) string {
 
 // PrintChange prints a changed field and its warnings.
 func PrintChange(out *output.Printer, x fsm.Difference) {
-	_, _ = fmt.Fprintln(out.Stderr, output.EscapeLines(x.String()))
+	_, _ = fmt.Fprintln(out.Stderr, output.EscapeLines(NameOmittedValue(x).String()))
 	out.Warn(x.Warnings())
+}
+
+// NameOmittedValue fills in a change of an existing keyspace's transactions, because the API omits the value per-shard.
+func NameOmittedValue(x fsm.Difference) fsm.Difference {
+	if x.Field == "transactions" {
+		x.From = cmp.Or[any](x.From, fsm.PerShard)
+		x.To = cmp.Or[any](x.To, fsm.PerShard)
+	}
+	return x
 }
 
 // Written is the result of [Submit].
