@@ -148,7 +148,7 @@ func TestImportRefusesARepeatedKey(t *testing.T) {
 		{"orders", "nothing was imported", 0},
 		{"orders --overwrite", "nothing was imported", 0},
 		{"orders -f -", "may have the value of its first line", 1500},
-		{"orders --overwrite -f -", "run the same command again", 1500},
+		{"orders --overwrite -f -", "first line; fix the input, and import it again with --overwrite", 1500},
 	} {
 		clear(keys.values)
 		status, out := run("kv import "+c.args, file.Bytes())

@@ -77,6 +77,11 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 			"then fix the input, and run the same command again", m.progress())
 		return err
 	}
+	if errors.Is(err, kvfile.ErrRepeatedKey) {
+		out.Notef("%s; the repeated key may already have the value of its first line; "+
+			"fix the input, and import it again with --overwrite to replace that value", m.progress())
+		return err
+	}
 	if errors.Is(err, kvfile.ErrTooManyKeys) { // another run would stop at the same line
 		out.Notef("%s; the remaining lines need an import of their own", m.progress())
 		return err
