@@ -353,6 +353,9 @@ func (d *deployment) printAccess(ctx context.Context, g *fsm.Group) error {
 	if g.Service == nil && g.Project != "" {
 		return d.out.Say("the containers of project %s reach it as %s", g.Project, strings.Join(g.HostNames(), ", "))
 	}
+	if g.Service == nil && g.Closed() { // it has no instance to route to
+		return nil
+	}
 	if g.Service == nil {
 		return d.out.Say("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/follow"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 func TestAnOldVersionThatRoutesByShardIsNotSaidToHaveKeptServing(t *testing.T) {
@@ -64,4 +65,20 @@ func followRollback(t *testing.T, group *fsm.Group) string {
 		t.Error("the rollback is reported as a success")
 	}
 	return report.String()
+}
+
+func TestTheHintOfAFailedRolloutDependsOnTheExit(t *testing.T) {
+	for reason, want := range map[string]string{
+		"exit status 0 after 5ms": "a program that only runs from a cron needs --min 0 --max 0",
+		"exit status 1 after 5ms": "deploy a working version",
+
+		"exit status 0 after 5ms (" + phrase.LeftProcesses + ")": "keep the program in the foreground",
+	} {
+		r := &fsm.Rollout{Group: "tick"}
+		r.State, r.Outcome = fsm.RolloutFailed, "3 of 3 launches failed: "+reason
+
+		if hint := follow.NextStepHint(r); !strings.Contains(hint, want) {
+			t.Errorf("%s: %s", reason, hint)
+		}
+	}
 }

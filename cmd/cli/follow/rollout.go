@@ -57,7 +57,8 @@ func NextStepHint(r *fsm.Rollout) string {
 	return ""
 }
 
-// programRemedy returns the remedy for a version whose program daemonizes, listens elsewhere or was not allowed to start; "" for other rollouts.
+// programRemedy returns the remedy for a version whose program daemonizes, listens elsewhere, was not allowed to start
+// or exits with status 0; "" for other rollouts.
 func programRemedy(r *fsm.Rollout) string {
 	switch {
 	case strings.Contains(r.Outcome, phrase.LeftProcesses):
@@ -66,6 +67,8 @@ func programRemedy(r *fsm.Rollout) string {
 		return "make the program listen on $PACELINE_ADDRESS and $PORT, and deploy again"
 	case strings.Contains(r.Outcome, phrase.NotAllowed):
 		return "start the nodes with --allow for that executable, or let the command be an uploaded script that runs it"
+	case strings.Contains(fsm.WithoutOutput(r.Outcome), "exit status 0 "):
+		return "deploy a version that keeps running (a program that only runs from a cron needs --min 0 --max 0)"
 	}
 	return ""
 }
