@@ -106,6 +106,9 @@ func Report(w io.Writer, c *cobra.Command, args []string, err error) {
 	var b strings.Builder
 	_, _ = output.Printf(&b, "paceline: %s\n", output.Verbatim(continuationLine.ReplaceAllString(p.Detail, "\n  $1")))
 	for _, x := range p.Errors {
+		if x.Field == fsm.AdoptDataField { // the hint names its flag
+			continue
+		}
 		_, _ = output.Printf(&b, "  %s %s\n", flags.Name(x.Field), flags.message(x.Message))
 	}
 	if p.Hint != "" {
