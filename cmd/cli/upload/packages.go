@@ -63,7 +63,7 @@ func warnOfMissingPackages(out *output.Printer, source string, packed io.Reader)
 	for _, dir := range slices.Sorted(maps.Keys(found.manifests)) {
 		if names := found.missingIn(dir); len(names) > 0 {
 			out.Notef("warning: the upload of %s lacks these dependencies of %s: %s; "+
-				"run npm install, remove node_modules from .pacelineignore, or in a workspace upload its root: paceline docs folders",
+				"run npm install and include node_modules, or in a workspace upload its root: paceline docs folders",
 				source, output.EscapeField(path.Join(dir, manifestName)), output.EscapeField(strings.Join(names, ", ")))
 		}
 	}
