@@ -130,11 +130,13 @@ func TestWhichClusterACommandReachesBesideDev(t *testing.T) {
 		"a program":        {line: "run web -- true"},
 		"the web UI":       {line: "ui"},
 		"a raw change":     {line: "api DELETE /v1/groups/cart"},
+		"a group's job":    {line: "job run orders --reduce sum --group web --path /words"},
 		"no dry run":       {line: "node drain n1 --dry-run=false"},
 
 		"a read":            {line: "durable get cart anna", reaches: "production", isNamed: true},
 		"no command":        {line: "", reaches: "production", isNamed: true},
 		"a raw read":        {line: "api get /v1/groups", reaches: "production", isNamed: true},
+		"a built-in job":    {line: "job run orders --reduce count", reaches: "production", isNamed: true},
 		"a dry run":         {line: "node drain n1 --dry-run", reaches: "production", isNamed: true},
 		"a folder's deploy": {line: "deploy .", prepare: writeFolder, reaches: "production", isNamed: true},
 		"completion":        {line: "__complete group delete c", reaches: "production"},

@@ -58,13 +58,14 @@ func declareIntent(env *command.Env, cmd *cobra.Command) {
 func intentOf(cmd *cobra.Command, args []string) command.Intent {
 	isDryRun, _ := cmd.Flags().GetBool("dry-run") // false without such a flag
 	isRawRead := cmd.CommandPath() == "paceline api" && slices.Contains([]string{http.MethodGet, http.MethodHead}, strings.ToUpper(args[0]))
+	isBuiltInJob := cmd.CommandPath() == "paceline job run" && !cmd.Flags().Changed("group") // a group's program may write
 
 	switch {
 	case slices.Contains(readingVerbs, cmd.Name()):
 		return command.Reads
 	case slices.Contains(quietCommands, cmd.CommandPath()):
 		return command.ChangesQuietly
-	case isDryRun || isRawRead:
+	case isDryRun || isRawRead || isBuiltInJob:
 		return command.Inspects
 	}
 	return command.Changes
