@@ -1,6 +1,7 @@
 package scaling_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +78,61 @@ func TestATrafficCheckThatNeverPassesStallsTheRollout(t *testing.T) {
 	w.says("has to pass its traffic check")
 	w.want("instances with traffic", w.numWithTraffic(), 2)
 	w.want("fewest instances with traffic", w.warmUp(), 2)
+}
+
+func TestAStalledRolloutKeepsItsLastOldInstance(t *testing.T) {
+	stopsFirst := untilDeadline
+	stopsFirst.MaxSurge, stopsFirst.MaxUnavailable = new(0), 1
+
+	blip := func(n int) func(*world) {
+		return func(w *world) {
+			old := slices.DeleteFunc(w.in(fsm.Running), func(i *fsm.Instance) bool { return !i.GetsTraffic() })[:n]
+			for _, result := range []fsm.CheckResult{fsm.CheckFailing, fsm.CheckPassing} {
+				for _, i := range old {
+					w.reportTraffic(i, result)
+				}
+				w.run(time.Minute)
+			}
+		}
+	}
+
+	for name, c := range map[string]struct {
+		update  fsm.Update
+		disturb func(*world)
+		serving int
+	}{
+		"one fails for a while":  {untilDeadline, blip(1), 2},
+		"both fail for a while":  {untilDeadline, blip(2), 2},
+		"stops first":            {stopsFirst, func(*world) {}, 1},
+		"stops first, and again": {stopsFirst, func(w *world) { w.deploy(good) }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 2, c.update, withTrafficCheck)
+			for _, i := range w.in(fsm.Running) {
+				w.reportTraffic(i, fsm.CheckPassing)
+			}
+			w.deploy(good)
+			w.until(fsm.RolloutStalled)
+
+			c.disturb(w)
+			w.run(2 * checkDeadline)
+			if r := w.rollout(); r.State != fsm.RolloutStalled {
+				t.Errorf("the rollout is %s", r.State)
+			}
+			w.want("instances with traffic", w.numWithTraffic(), c.serving)
+		})
+	}
+}
+
+func TestTheAdviceOfAStalledRolloutEndsIt(t *testing.T) {
+	w := newWorld(t, 2, untilDeadline)
+	withTrafficCheck(w)
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says("set --max-unavailable to the group's size")
+
+	w.change(func(g *fsm.Group) { g.Update.MaxUnavailable = 2 })
+	w.until(fsm.RolloutSucceeded)
 }
 
 // The new instances cannot pass while the old primary holds its lock.

@@ -122,13 +122,17 @@ func startWait(f *group.Facts) (wait string, wake time.Time) {
 	return fmt.Sprintf("%s (it starts anyway after %s)", wait, linkPatience), deadline
 }
 
-// needsTrafficCheck reports whether the rollout waits for the traffic checks of its new instances, and until when. It waits
+// needsTrafficCheck reports whether the rollout waits for the traffic checks of its new instances, and until when. If several
+// instances got traffic at its start, it waits while an old one is left, even one that fails for now. Otherwise it waits
 // while an old instance gets traffic. If only one does, that may be a primary which holds the lock for which the new ones
 // wait, so the wait ends a deadline after the launch of the oldest that fails. So does the wait of a rollback.
 // Trials on shards have their own rule.
 func needsTrafficCheck(f *group.Facts) (needs bool, end time.Time) {
 	if f.Rollout == nil || f.RoutesByShard() {
 		return false, end
+	}
+	if f.Rollout.ServedBySeveral && f.IsTrying() {
+		return f.Instances.Any(func(i *fsm.Instance) bool { return f.IsOutdated(i) && i.State.Active() }), end
 	}
 
 	serving := f.Instances.Count(func(i *fsm.Instance) bool { return f.IsOutdated(i) && i.GetsTraffic() && !f.State.IsOnDownNode(i) })

@@ -121,7 +121,7 @@ func trafficCheckWait(g *group.Group, progressAt time.Time) (wait string, s stal
 	}
 
 	deadline := progressAt.Add(g.BakeTime() + g.Spec.Update.DeadlineOrDefault())
-	const advice = "; fix the program or its check, and deploy again. If it can pass only after old instances have stopped, raise --max-unavailable"
+	const advice = "; fix the program or its check, and deploy again. If it can pass only after the old instances have stopped, set --max-unavailable to the group's size"
 	return awaitsTrafficCheck, stallAfter(g, deadline, awaitsTrafficCheck+advice)
 }
 
