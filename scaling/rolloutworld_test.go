@@ -34,6 +34,7 @@ type world struct {
 	now                           time.Time
 	behaves                       map[int]string    // by version
 	port                          int               // of the next version
+	image                         string            // of the next version; "" for a process
 	mounts                        []fsm.VolumeMount // of the next version
 	check                         *fsm.HealthCheck  // of the next version
 	trafficCheck                  *fsm.HealthCheck  // of the next version
@@ -90,6 +91,9 @@ func (w *world) version(behaviour string) fsm.PutTemplate {
 	c.Template.HealthCheck = w.check
 	c.Template.TrafficCheck = w.trafficCheck
 	c.Template.Links = w.links
+	if w.image != "" {
+		c.Template.Driver, c.Template.Image = fsm.DriverDocker, w.image
+	}
 	return c
 }
 

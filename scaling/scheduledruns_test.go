@@ -212,3 +212,36 @@ func TestARolloutLeavesOtherRunsAlone(t *testing.T) {
 		})
 	}
 }
+
+func TestARollbackStopsTheRunsOfTheNewVersion(t *testing.T) {
+	w := newVolumeWorld(t)
+	w.deploy(good)
+	w.prepare("")
+	w.tick() // the old instance stops
+
+	w.must(t, fsm.StartRun{Group: "web", Command: []string{"/repair"}})
+	w.beginLastRun()
+	w.expectRun(fsm.RunRunning, 3, "")
+
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	w.prepare("")
+	w.run(time.Minute)
+	w.expectRun(fsm.RunStopping, 3, "may convert")
+	w.want("instances beside the run", len(w.living()), 0)
+}
+
+func TestAVersionThatOnlyReadsLeavesRunsAlone(t *testing.T) {
+	w := &volumeWorld{world: newWorld(t, 1, fsm.Update{}, func(w *world) {
+		w.image, w.mounts = "export:1", []fsm.VolumeMount{{Name: "data", Path: "/data", ReadOnly: true}}
+		n := fsm.Node{Name: "containers", Incarnation: 1, Drivers: []string{fsm.DriverDocker}, Resources: fsm.Resources{CPU: 4, MemoryMiB: 4096}}
+		w.must(t, fsm.RegisterNode{Node: n})
+	})}
+	w.reportVolume("")
+	w.fireCron()
+	w.beginLastRun()
+
+	w.deploy(good)
+	w.prepare("")
+	w.until(fsm.RolloutSucceeded)
+	w.expectRun(fsm.RunRunning, 2, "")
+}

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -112,13 +113,20 @@ func (v *Volumes) MustLeave(r *fsm.Run) bool {
 	mountsNothing := t != nil && len(t.Volumes) == 0
 	mayOverlap := s.MayOverlap(release) && s.MayOverlap(r.Release)
 	followsVersion := r.Cron != "" && r.State == fsm.RunPending
-	isChosen := r.Cron == "" && r.CreatedAt.After(rollout.StartedAt) // a user has asked for the other version
-	if mountsNothing || mayOverlap || followsVersion || isChosen {
+	// A user has asked for another version. A run gets the rollout's without asking, which matters once that is rolled back.
+	isChosen := r.Cron == "" && r.CreatedAt.After(rollout.StartedAt) && !r.Release.SameVersion(rollout.To)
+	if mountsNothing || mayOverlap || followsVersion || isChosen || v.areOnlyRead() {
 		return false
 	}
 
 	isActiveAndOld := func(i *fsm.Instance) bool { return i.State.Active() && i.Release() != release }
 	return !v.ledger.Instances[v.group.Name].Any(isActiveAndOld)
+}
+
+// areOnlyRead reports whether the group's release mounts all of its volumes read-only.
+func (v *Volumes) areOnlyRead() bool {
+	t := v.ledger.Template(v.group.Release())
+	return t != nil && !slices.ContainsFunc(t.Volumes, func(m fsm.VolumeMount) bool { return !m.ReadOnly })
 }
 
 // oldRunWait names a run that [Volumes.MustLeave], or returns "".
