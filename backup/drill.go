@@ -145,7 +145,7 @@ func (c *copier) checked() string {
 	return proof
 }
 
-// judgeData adds to a passed drill what is known of the data, and fails it if the backup has none of a volume that
+// judgeData adds to a passed drill what is known of the data, and fails it if the backup has none of a group that
 // should have some. A program is healthy without any, too.
 func (c *copier) judgeData(result *client.DrillResult) {
 	part := result.Name
@@ -165,18 +165,26 @@ func (c *copier) judgeData(result *client.DrillResult) {
 		result.Reason += "; a second dump shows its data"
 	}
 
-	if result.Empty && c.expectsData(part) {
+	if result.Empty && c.lacksAllData(part) {
 		result.Outcome = client.DrillFailed
 		result.Hint += mayBeEmptyHint
 	}
 }
 
-// expectsData reports whether one of the empty volumes of a part lacks the option may-be-empty. An empty dump
-// stands for all volumes of its group.
-func (c *copier) expectsData(part string) bool {
+// lacksAllData reports whether a part has volumes that should have data, and all of them are empty. One empty volume
+// beside others is usual, as MongoDB's /data/configdb is. An empty dump stands for all volumes of its group.
+func (c *copier) lacksAllData(part string) bool {
 	isDump := slices.Contains(c.emptyDumps, part)
-	return slices.ContainsFunc(c.template.Volumes, func(m fsm.VolumeMount) bool {
-		isEmpty := isDump || slices.Contains(c.backup.Files[part].Empty, m.Name)
-		return isEmpty && !m.IsGuest() && !m.MayBeEmpty
-	})
+	expected, empty := 0, 0
+	for _, m := range c.template.Volumes {
+		if m.IsGuest() || m.MayBeEmpty {
+			continue
+		}
+
+		expected++
+		if isDump || slices.Contains(c.backup.Files[part].Empty, m.Name) {
+			empty++
+		}
+	}
+	return expected > 0 && empty == expected
 }

@@ -22,6 +22,8 @@ func TestADrillWithoutDataFails(t *testing.T) {
 		"all have data":            {[]fsm.VolumeMount{data, sockets}, nil, nil, client.DrillPassed},
 		"empty files":              {[]fsm.VolumeMount{data, sockets}, []string{"data", "sockets"}, nil, client.DrillFailed},
 		"files that may be empty":  {[]fsm.VolumeMount{data, sockets}, []string{"sockets"}, nil, client.DrillPassed},
+		"one of two is empty":      {[]fsm.VolumeMount{data, {Name: "configdb"}}, []string{"configdb"}, nil, client.DrillPassed},
+		"only sockets have files":  {[]fsm.VolumeMount{data, sockets}, []string{"data"}, nil, client.DrillFailed},
 		"an empty dump":            {[]fsm.VolumeMount{data, sockets}, nil, []string{part}, client.DrillFailed},
 		"a dump that may be empty": {[]fsm.VolumeMount{sockets, guest}, nil, []string{part}, client.DrillPassed},
 	} {

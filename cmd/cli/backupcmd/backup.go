@@ -314,7 +314,7 @@ func backupDrill(env *command.Env) *cobra.Command {
 			return showDrill(env.Out, report)
 		})
 	cmd.Long = cmd.Short + ".\n\nThe live groups are not changed. A copy gets no traffic, and its container has no network.\n" +
-		"The exit code is 1 if a volume fails, or could not be tried. A volume without data fails, unless it has the option may-be-empty."
+		"The exit code is 1 if a volume fails, or could not be tried. A group fails if all of its volumes that lack the option may-be-empty are empty."
 
 	keyFile = command.RecoveryKeyFlag(cmd)
 	cmd.Flags().StringSliceVar(&o.Only, "only", nil, "load only volume/GROUP (repeatable)")
