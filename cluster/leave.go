@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
@@ -103,11 +104,11 @@ func checkVolumes(s *fsm.State, name string) error {
 	return s.CheckHoldsNoVolume(name)
 }
 
-// checkArtifacts returns an error while a node has an artifact that a template uses, and that no other ready node has.
-func checkArtifacts(s *fsm.State, name string) error {
+// checkArtifacts returns an error while a node has an artifact that a template uses, and that no ready node that stays has.
+func checkArtifacts(s *fsm.State, name string, now time.Time) error {
 	stays := func(other string) bool {
 		n, exists := s.Nodes.Get(other)
-		return other != name && exists && n.State == fsm.NodeStateReady
+		return other != name && exists && n.State == fsm.NodeStateReady && !n.IsBeingRemoved(now)
 	}
 
 	users := s.ArtifactUsers()

@@ -119,13 +119,14 @@ func TestWhichCopyOfAnArtifactIsTheLast(t *testing.T) {
 		"another node has one": {artifactOn("n1", "n2"), false},
 		"the other is drained": {append(artifactOn("n1", "n2"), fsm.DrainNode{Node: "n2", Drain: true}), true},
 		"the other has left":   {append(artifactOn("n1", "n2"), fsm.RemoveNode{Node: "n2"}), true},
+		"the other is leaving": {append(artifactOn("n1", "n2"), fsm.BeginRemoval{Node: "n2"}), true},
 		"no template uses it":  {artifactOn("n1")[:2], false},
 	} {
 		state := fsmtest.New()
 		state.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		state.Must(c.commands...)
 
-		if err := cluster.CheckArtifacts(state.State(), "n1"); (err != nil) != c.isLast {
+		if err := cluster.CheckArtifacts(state.State(), "n1", state.State().Time()); (err != nil) != c.isLast {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -147,5 +148,25 @@ func TestTheLastCopyOfAnArtifactGoesOnlyByForce(t *testing.T) {
 
 		f.kill(holder)
 		f.eventually("the forced removal", func() error { return f.leader().RemoveMember(within(t), holder.name, true) })
+	})
+}
+
+func TestOneOfTheHoldersThatLeaveTogetherStays(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f := grown(t, 5)
+		holders := f.followers()[:2]
+		for _, cmd := range artifactOn(holders[0].name, holders[1].name) {
+			mustPropose(t, f.leader().Cluster, cmd)
+		}
+
+		results := make(chan error)
+		for _, holder := range holders {
+			go func() { results <- holder.Leave(within(t)) }()
+		}
+
+		a, b := <-results, <-results
+		if (a == nil) == (b == nil) || !strings.Contains(errors.Join(a, b).Error(), "has the last copy of artifact") {
+			t.Errorf("got %v and %v", a, b)
+		}
 	})
 }

@@ -325,10 +325,15 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 		return err
 	}
 	// The leader checks, because the node may not know yet that another one has left. A forced removal comes from another node.
-	if asksItself := name == cmp.Or(peer.CallerFrom(ctx).From, ms.cfg.Name); asksItself {
-		if err := checkArtifacts(ms.replica.State(), name); err != nil {
-			return err
+	asksItself := name == cmp.Or(peer.CallerFrom(ctx).From, ms.cfg.Name)
+	keepsArtifacts := func() error {
+		if !asksItself {
+			return nil
 		}
+		return checkArtifacts(ms.replica.State(), name, time.Now())
+	}
+	if err := keepsArtifacts(); err != nil { // a refusal should cost no election
+		return err
 	}
 	if name == ms.cfg.Name && method != methodRemove {
 		return ms.stepDownToLeave(ctx)
@@ -355,7 +360,7 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
 	}
 	ms.log.Info("removing node", "member", name, "why", "by request")
-	if err := ms.removeHere(ctx, fsm.RemoveNode{Node: name}, d); err != nil || !ms.keys.Closed() {
+	if err := ms.removeHere(ctx, fsm.RemoveNode{Node: name}, d, keepsArtifacts); err != nil || !ms.keys.Closed() {
 		return err
 	}
 	return ms.keys.renewKey(ctx, name, false)
@@ -372,10 +377,15 @@ func (ms *members) errStillAlive(ctx context.Context, name string) error {
 }
 
 // removeHere removes a node from Raft's configuration and from the state. It runs
-// on the leader.
-func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode, d demand) error {
+// on the leader. Removals take turns, so the checks see every earlier one.
+func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode, d demand, checks ...func() error) error {
 	name := cmd.Node
 	err := ms.takeVote(ctx, name, d, func() error {
+		for _, check := range checks {
+			if err := check(); err != nil {
+				return err
+			}
+		}
 		if err := ms.demoteIfBlocking(ctx, name); err != nil {
 			return err
 		}
