@@ -222,3 +222,26 @@ func TestDurableRestoreRefusesOverdueAlarms(t *testing.T) {
 		})
 	}
 }
+
+func TestDurableImportRefusesOverdueAlarmsOverLiveKeys(t *testing.T) {
+	const lines = `{"key":"k1","values":{"n":1}}` + "\n" + `{"key":"k2","alarm":"2020-01-31T12:00:00Z"}` + "\n"
+
+	for name, c := range map[string]struct {
+		args          string
+		code          int
+		text, changes string
+	}{
+		"over live keys": {"--overwrite", exit.Conflict, `key "k2" has an overdue alarm`, ""},
+		"with the flag":  {"--overwrite --ring-overdue-alarms", exit.OK, "wrote 2 keys", "replace k1, replace k2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newErasureWorld(t, fsm.LevelDefaults, func(*erasureWorld, int64, *http.Request) {})
+			file := filepath.Join(w.dir, "keys.jsonl")
+			if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
+				t.Fatal(err)
+			}
+
+			w.expect("durable import bank -f "+file+" "+c.args, c.code, c.text, c.changes)
+		})
+	}
+}

@@ -33,8 +33,7 @@ type restore struct {
 	// erased has the keys that are left out, unless includesErased is set.
 	erased         map[string]bool
 	includesErased bool
-	// ringsOverdue allows alarms whose time has passed.
-	ringsOverdue bool
+	alarms         alarmRule
 
 	// What the backup has of the selected keys.
 	keys, overdueAlarms, messages, tasks int
@@ -78,7 +77,7 @@ func durableRestore(env *command.Env) *cobra.Command {
 	f.StringVar(&r.prefix, "prefix", "", "restore all keys with this prefix")
 	f.StringVar(&r.from, "from", "", "the name of the group in the backup, if it is another")
 	f.BoolVar(&r.includesErased, "include-erased", false, "also restore keys that the cluster has erased since the backup")
-	f.BoolVar(&r.ringsOverdue, "ring-overdue-alarms", false, "accept overdue alarms, which ring at once and may repeat their tasks under new IDs")
+	r.alarms.addFlag(cmd)
 	f.BoolVar(&r.isDryRun, "dry-run", false, "change nothing, and show the differences")
 	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
 	return env.Complete(cmd, durableGroupNames)
@@ -182,15 +181,9 @@ func (r *restore) recordAlarm(w *durablekeys.Whole) {
 	}
 }
 
-// checkAlarms refuses an overdue alarm. A restored alarm gets a new ID, so no provider would recognize its tasks as repeats.
+// checkAlarms checks the earliest alarm, which is overdue if any is.
 func (r *restore) checkAlarms() error {
-	isOverdue := !r.firstAlarm.IsZero() && r.firstAlarm.Before(time.Now())
-	if !isOverdue || r.ringsOverdue {
-		return nil
-	}
-
-	return fsm.Errorf(fsm.Conflict, "", "", "key %.100q has an overdue alarm in the backup, which would ring at once and may repeat its tasks under new IDs", r.firstAlarmKey).
-		WithHint("nothing was changed; leave out the keys with overdue alarms, or add --ring-overdue-alarms if they may ring again")
+	return r.alarms.check(r.firstAlarmKey, r.firstAlarm)
 }
 
 func (r *restore) listMessages(w *durablekeys.Whole) {

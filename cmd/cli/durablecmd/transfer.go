@@ -54,6 +54,7 @@ func exportKeys(ctx context.Context, c *client.Client, group, prefix string, out
 func durableImport(env *command.Env) *cobra.Command {
 	var path string
 	var t transfer
+	var alarms alarmRule
 	cmd := env.Verb("import GROUP", "Import durable keys from JSON lines, each key as a whole",
 		"paceline durable import bank -f bank.jsonl\npaceline durable import bank -f bank.jsonl --overwrite --dry-run", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -67,30 +68,49 @@ func durableImport(env *command.Env) *cobra.Command {
 				in = file
 			}
 
-			if err := command.CheckFirst(in, func() error { return checkKeyFile(in, name) }); err != nil {
+			keys := keySource(func(take func(*durablekeys.Whole) error) error { return ReadKeyFile(in, name, take) })
+			if t.overwrites && !t.isDryRun {
+				keys = keys.checkedBy(&alarms)
+			}
+
+			if err := command.CheckFirst(in, keys.check); err != nil {
 				return err
 			}
-			return t.run(ctx, env.Out, c, args[0], func(take func(*durablekeys.Whole) error) error { return ReadKeyFile(in, name, take) })
+			return t.run(ctx, env.Out, c, args[0], keys)
 		})
 	cmd.Long = cmd.Short + ".\n\nA line has a key with all its values, and may have an alarm:\n\n" +
 		`  {"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}` +
-		"\n\nA key that is not text is in keyBase64. A field or a value that is null is left out. An alarm in the past is delivered at once. No key may be in two lines."
+		"\n\nA key that is not text is in keyBase64. A field or a value that is null is left out. An alarm in the past is delivered at once, so --overwrite refuses it without --ring-overdue-alarms. No key may be in two lines."
 	cmd.Flags().StringVarP(&path, "file", "f", "-", "file to import, or - for standard input")
 	cmd.Flags().BoolVar(&t.overwrites, "overwrite", false, "replace keys that exist; by default they are skipped, so an import is safe to repeat")
+	alarms.addFlag(cmd)
 	cmd.Flags().BoolVar(&t.isDryRun, "dry-run", false, "change nothing, and show the differences")
 	return env.Complete(cmd, durableGroupNames)
 }
 
-// checkKeyFile returns the first mistake in a file.
-func checkKeyFile(in io.Reader, name string) error {
-	if err := ReadKeyFile(in, name, func(*durablekeys.Whole) error { return nil }); err != nil {
-		return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
-	}
-	return nil
-}
-
 // keySource passes whole keys to take.
 type keySource func(take func(*durablekeys.Whole) error) error
+
+// check returns the first mistake or refusal, and writes nothing.
+func (keys keySource) check() error {
+	err := keys(func(*durablekeys.Whole) error { return nil })
+	if err == nil || fsm.KindOf(err) == fsm.Conflict {
+		return err
+	}
+	return &exit.UsageError{Text: err.Error(), Hint: "nothing was imported"}
+}
+
+// checkedBy returns a source that ends with an error at the first key that a rule refuses.
+func (keys keySource) checkedBy(alarms *alarmRule) keySource {
+	return func(take func(*durablekeys.Whole) error) error {
+		return keys(func(w *durablekeys.Whole) error {
+			if err := alarms.check(w.Key, w.Alarm); err != nil {
+				return err
+			}
+			return take(w)
+		})
+	}
+}
 
 // transfer writes the keys of a file into a group's data, or shows what that would change.
 type transfer struct{ overwrites, isDryRun bool }
