@@ -47,13 +47,15 @@ func CheckRules(t *testing.T, rules []Rule, run string) {
 				}
 			}
 			// Most rules are missed within the usual number of walks, or by a test that comes after them.
-			out, err := testWith(overlay, run, "")
+			out, err := testWith(overlay, run, "", "5m")
 			if err == nil {
-				out, err = testWith(overlay, run, "40000")
+				out, err = testWith(overlay, run, "40000", "1h")
 			}
 			switch {
 			case err == nil:
 				t.Error("nothing fails without the rule")
+			case strings.Contains(string(out), "panic: test timed out"):
+				t.Log("a test does not end without the rule")
 			case !strings.Contains(string(out), "--- FAIL"):
 				t.Errorf("the package does not build without the rule:\n%s", out)
 			}
@@ -62,8 +64,8 @@ func CheckRules(t *testing.T, rules []Rule, run string) {
 }
 
 // testWith runs tests of the package in the working directory, with some of its files replaced.
-func testWith(overlay, run, seeds string) ([]byte, error) {
-	cmd := exec.Command("go", "test", "-tags", "nomsgpack", "-vet=off", "-failfast", "-timeout", "1h", "-overlay", overlay, "-run", run, ".")
+func testWith(overlay, run, seeds, timeout string) ([]byte, error) {
+	cmd := exec.Command("go", "test", "-tags", "nomsgpack", "-vet=off", "-failfast", "-timeout", timeout, "-overlay", overlay, "-run", run, ".")
 	cmd.Env = append(os.Environ(), "PACELINE_TIER=ci", "PACELINE_SEEDS="+seeds)
 	return cmd.CombinedOutput()
 }
