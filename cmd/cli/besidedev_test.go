@@ -79,7 +79,7 @@ func (w *besideDev) run(args ...string) (notes, requests string, isRefused bool)
 func TestNoCommandBesideDevChangesTheClusterOfTheLogin(t *testing.T) {
 	tier.Require(t, tier.CI)
 	w := newBesideDev(t)
-	readsByPost := []string{"backtest", "backup save", "cluster snapshot save", "group advise"}
+	readsByPost := []string{"backtest", "backup save", "cluster snapshot save", "group advise", "job run"}
 
 	refused := 0
 	for _, c := range leaves(cli.New(cli.Options{})) {

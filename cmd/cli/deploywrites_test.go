@@ -13,6 +13,8 @@ import (
 
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
@@ -101,6 +103,7 @@ func serveWithoutDrops(api http.Handler, w http.ResponseWriter, r *http.Request)
 func TestAFolderKeepsVariablesThroughAnOlderNode(t *testing.T) {
 	t.Chdir(t.TempDir())
 	cluster := httpapitest.New("n1")
+	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	deploy := deployerVia(t, cluster, serveWithoutDrops)
 
 	for _, step := range []struct {
@@ -112,7 +115,7 @@ func TestAFolderKeepsVariablesThroughAnOlderNode(t *testing.T) {
 		{`{A: three}`, exit.Usage},
 	} {
 		settings := "kind: template\nname: shop\ncommand: '@sample'\nenvironment: " + step.environment +
-			"\n---\nkind: group\nname: shop\ntemplate: shop\nmaxSize: 1\n"
+			"\n---\nkind: group\nname: shop\ntemplate: shop\nminSize: 1\nmaxSize: 1\n"
 		if err := os.WriteFile("paceline.yaml", []byte(settings), 0o600); err != nil {
 			t.Fatal(err)
 		}
