@@ -42,7 +42,7 @@ type DrillResult struct {
 	// Node had the scratch copy, and Duration is how long it took to load and check it.
 	Node     string       `json:"node,omitempty"`
 	Duration fsm.Duration `json:"duration,omitzero"`
-	// Empty is true if the backup has no data of one of the group's volumes. The drill then fails, unless that volume may be empty.
+	// Empty is true if the backup has no data of one of the group's volumes. The drill fails if that holds for all that should have data.
 	Empty bool `json:"empty,omitempty"`
 	// Reason says what was checked, or why the volume has not passed.
 	Reason string `json:"reason"`

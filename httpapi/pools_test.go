@@ -138,7 +138,7 @@ func TestOnlyAChangeOfSettingsOutdatesAPoolsRevision(t *testing.T) {
 		}
 
 		outdated := ifUnchanged()
-		want[any](t, a.do("PATCH", "/v1/pools/workers", `{"max":6}`, asAdmin), 200)
+		want[any](t, a.do("PATCH", "/v1/pools/workers", `{"max":4}`, asAdmin), 200)
 		current := ifUnchanged()
 		a.cluster.RequestMachines("workers", 1)
 		a.cluster.RecordPoolStatus(fsm.RecordNodePoolStatus{Pool: "workers"})
