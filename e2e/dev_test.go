@@ -118,6 +118,7 @@ func TestReadmeSessionOfTheCart(t *testing.T) {
 
 	out := alone(t, within+`
 ip address add 10.0.0.1/32 dev lo
+export PACELINE_LOGIN_FILE=$HOME/login.json # other tests must not find this login
 paceline() {
   case $1 in
   dev)
