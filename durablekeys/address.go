@@ -18,6 +18,10 @@ const (
 	// StateHeader has the path of an [Address]. AlarmHeader marks the request of an alarm.
 	StateHeader = "Paceline-Shard-State"
 	AlarmHeader = "Paceline-Shard-Alarm"
+
+	// TurnSecretVariable has the secret of an instance with turns, and each of its turns has it in TurnSecretHeader.
+	TurnSecretVariable = "PACELINE_TURN_SECRET"
+	TurnSecretHeader   = "Paceline-Shard-Secret"
 )
 
 // The paths in which the two variables end. They keep what a program appends from changing the host, as "@example.com"

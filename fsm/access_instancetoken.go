@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
+	"encoding/hex"
 	"strings"
 )
 
@@ -22,7 +24,7 @@ type instanceToken struct {
 }
 
 // instanceTokenTable is no part of the instances' own rows, because those are
-// shown to everybody.
+// shown to everybody, and a hash yields the secret of its instance's turns.
 var instanceTokenTable = tableSpec[instanceToken]{
 	Name: "instanceTokens", Noun: "instance token", Encoded: true, Private: true,
 	Key: func(t *instanceToken) string { return t.Instance },
@@ -63,4 +65,27 @@ func (s *State) InstanceByToken(token string) (i *Instance, final bool) {
 		return nil, true
 	}
 	return i, true
+}
+
+// TurnSecret derives the secret that proves a turn from a private key. Its prefix lets logs mask it.
+//
+// The result must never change: an instance outlives the release that has started it.
+func TurnSecret(key []byte) string {
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte("turn secret"))
+	return "plturn_" + hex.EncodeToString(mac.Sum(nil)[:16])
+}
+
+// TurnSecretOf returns the secret that each turn of an instance carries, or "" if it has no turns or is not claimed yet.
+// The key is the hash of the instance's token, so every node knows the secret, and the secret reveals no token.
+func (s *State) TurnSecretOf(i *Instance) string {
+	if !i.Turns {
+		return ""
+	}
+
+	token, exists := s.instanceTokens.Get(i.ID)
+	if !exists {
+		return ""
+	}
+	return TurnSecret(token.SHA256)
 }

@@ -33,3 +33,10 @@ func TestInstanceTokenIsForgotten(t *testing.T) {
 		t.Error("the hash has outlived its instance")
 	}
 }
+
+// An instance outlives an upgrade in place, and would refuse every turn of a release that derives another secret.
+func TestTurnSecretsAreFrozen(t *testing.T) {
+	if got := fsm.TurnSecret([]byte("key")); got != "plturn_922d33d6240443087a4680a85014c39a" {
+		t.Errorf("got %s", got)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 )
@@ -54,6 +55,9 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 		if by.t.isDurable() {
 			b = by.shard.appendDurableFields(b)
 		}
+	}
+	if by.shard.turn != nil && by.up.turnSecret != "" { // never in a client's head, which becomes the turn's JSON
+		b = http1.AppendField(b, durablekeys.TurnSecretHeader, by.up.turnSecret)
 	}
 	return append(b, via+"\r\n"...)
 }

@@ -46,6 +46,7 @@ type instance struct {
 	id, group, addr string
 	node            string
 	hasTurns        bool
+	turnSecret      string        // see [fsm.State.TurnSecretOf]
 	handles         []string      // see [fsm.Template.Handles]
 	since           time.Duration // when it became usable; the planner's own
 	load            balance.Load

@@ -105,6 +105,10 @@ func errNoReply(status, turnSize int) error {
 		return fsm.Errorf(durablekeys.BadReply, "", "", "the program's web server has refused a turn of %d bytes with status 413; "+
 			"a turn carries its key's values, so raise that server's limit for request bodies to 16 MiB", turnSize)
 	}
+	if status == http.StatusForbidden {
+		return fsm.Errorf(durablekeys.BadReply, "", "", "the program has refused the turn with status 403; exempt turns from CSRF checks, "+
+			"and let its web server pass the header %s, which must equal $%s", durablekeys.TurnSecretHeader, durablekeys.TurnSecretVariable)
+	}
 	return fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d instead of 200; its log may say why", status)
 }
 

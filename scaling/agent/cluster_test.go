@@ -181,6 +181,12 @@ type world struct {
 // template that may be changed first.
 func inBubble(t *testing.T, change func(*fsm.Template), test func(*world)) {
 	t.Helper()
+	inBubbleAt(t, fsm.NewestLevel, change, test)
+}
+
+// inBubbleAt is inBubble at a feature level.
+func inBubbleAt(t *testing.T, level int, change func(*fsm.Template), test func(*world)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{cluster: newCluster(), t: t, sick: map[string]error{}, metrics: map[string]float64{}, started: map[string]driver.Spec{}, epoch: epoch}
 		w.secretsDir = t.TempDir()
@@ -194,7 +200,7 @@ func inBubble(t *testing.T, change func(*fsm.Template), test func(*world)) {
 		if change != nil {
 			change(&tpl)
 		}
-		w.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+		w.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: level})
 		w.Must(fsm.PutTemplate{Template: tpl})
 		w.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "app", MaxSize: 500}})
 		w.register()

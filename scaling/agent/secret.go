@@ -47,6 +47,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 		return driver.Status{}, err
 	}
 	values = append(values, extra...)
+	spec = w.withTurnSecret(spec, row)
 	spec = w.withoutProxyForKeys(spec)
 	st, err := w.driver.Start(ctx, spec)
 	w.notBegun = provesNotBegun(t.Driver, err)

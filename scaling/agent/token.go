@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"maps"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -36,5 +37,23 @@ func (w *worker) withToken(s driver.Spec) driver.Spec {
 		maps.Copy(env, s.Environment)
 		s.Environment = env
 	}
+	return s
+}
+
+// withTurnSecret gives an instance with turns their secret, in place of any variable of that name. Below
+// [fsm.LevelDefaults] it gives none, because the program would refuse the turns of a node of release 0.8.0.
+//
+// The secret comes from the state, as the proxies' does, and not from w.token, whose claim may have lost to an earlier one.
+func (w *worker) withTurnSecret(s driver.Spec, row *fsm.Instance) driver.Spec {
+	state := w.agent.cfg.Cluster.State()
+	secret := state.TurnSecretOf(row)
+	if secret == "" || state.Level() < fsm.LevelDefaults {
+		return s
+	}
+
+	env := map[string]string{}
+	maps.Copy(env, s.Environment)
+	env[durablekeys.TurnSecretVariable] = secret
+	s.Environment = env
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -42,6 +43,47 @@ func TestATemplatesTokenStays(t *testing.T) {
 			if env := w.environment("i1"); len(env) != 1 || env[name] != "given" {
 				t.Errorf("%s: got %q", name, env)
 			}
+		})
+	}
+}
+
+func TestWhoGetsATurnSecret(t *testing.T) {
+	for name, c := range map[string]struct {
+		level             int
+		hasTurns, getsOne bool
+		environment       map[string]string
+	}{
+		"turns":                     {level: fsm.LevelDefaults, hasTurns: true, getsOne: true},
+		"a template that sets one":  {level: fsm.LevelDefaults, hasTurns: true, getsOne: true, environment: map[string]string{durablekeys.TurnSecretVariable: "mine"}},
+		"no turns":                  {level: fsm.LevelDefaults},
+		"nodes that send no secret": {level: fsm.LevelDefaults - 1, hasTurns: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubbleAt(t, c.level, nil, func(w *world) {
+				w.stop()
+				w.internalPorts = &internalPorts{}
+				w.start()
+
+				check := &fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/check"}} // a service's default would dial a real port
+				durable := &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
+				w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "shop", Driver: "fake", HealthCheck: check, Turns: c.hasTurns, Environment: c.environment}})
+				w.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "shop", MaxSize: 20, Service: durable}})
+				w.Must(fsm.LaunchInstances{Group: "shop", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}, {ID: "i2", Node: node}}})
+				w.pass(5 * time.Second)
+
+				w.want(w.t, "i1", fsm.Running, fsm.Healthy)
+				row, _ := w.State().Instances.Get("i1")
+				got, isSet := w.environment("i1")[durablekeys.TurnSecretVariable]
+				if isSet != c.getsOne {
+					w.t.Fatalf("the variable is %q", got)
+				}
+
+				isTheProxies := got != "" && got == w.State().TurnSecretOf(row)
+				isShared := got == w.environment("i2")[durablekeys.TurnSecretVariable]
+				if isSet && (!isTheProxies || isShared) {
+					w.t.Errorf("the secret %q is not the one that proxies send to this instance alone", got)
+				}
+			})
 		})
 	}
 }

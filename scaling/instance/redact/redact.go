@@ -22,8 +22,8 @@ const Mask = "[secret]"
 // the output, and the gaps would reveal the value.
 const minLength = 4
 
-// tokenPattern matches the API tokens of instances and of users.
-var tokenPattern = regexp.MustCompile(`pli_[\w-]{24,}|pl_[a-z0-9-]+_[\w-]{43,}`)
+// tokenPattern matches the API tokens of instances and of users, and the secrets of turns.
+var tokenPattern = regexp.MustCompile(`pli_[\w-]{24,}|pl_[a-z0-9-]+_[\w-]{43,}|plturn_[0-9a-f]{32}`)
 
 // Masker masks some secret values, and all API tokens.
 type Masker struct {

@@ -28,6 +28,7 @@ func TestText(t *testing.T) {
 		"password of a URL":  {"postgres://billing:hunter2@db", "bad password hunter2 for billing", "bad password [secret] for billing"},
 		"too short":          {"on", "connection", "connection"},
 		"empty":              {"", "text", "text"},
+		"secret of a turn":   {"", "Paceline-Shard-Secret: " + fsm.TurnSecret([]byte{1}) + "\r\n", "Paceline-Shard-Secret: [secret]\r\n"},
 		"tokens":             {"", "a " + instanceToken + " b " + userToken + " c", "a [secret] b [secret] c"},
 	} {
 		if got := redact.New([]byte(c.secret)).Text(c.text); got != c.want {
