@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/sys/linger"
@@ -23,7 +24,7 @@ const (
 var tokenCharacters = regexp.MustCompile(`^[\w-]+$`)
 
 // relayDriver runs one instance of each program's group, which is a port that leads to its relay. It starts no process. Anybody can
-// write a template, so nothing of a [driver.Spec] but its ID and its token leaves this file.
+// write a template, so nothing of a [driver.Spec] but its ID and its token reaches a child.
 type relayDriver struct {
 	programs *Programs
 
@@ -63,7 +64,8 @@ func (d *relayDriver) Start(_ context.Context, s driver.Spec) (driver.Status, er
 	}
 
 	i := &instance{id: s.ID, token: tokenOf(s), program: d.programs.Find(s.Group), ended: make(chan struct{})}
-	i.server = newServer(refusePages(listener.Addr().String(), i.program.relay))
+	handler := checkTurns(s.Environment[durablekeys.TurnSecretVariable], i.program.turnSecret, i.program.relay)
+	i.server = newServer(refusePages(listener.Addr().String(), handler))
 	i.status = driver.Status{
 		ID: s.ID, Group: s.Group, Term: s.Term, Phase: driver.Running, Address: listener.Addr().String(), StartedAt: time.Now(),
 		Limits: "none: the program runs from its source",

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"net/http"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -42,4 +43,10 @@ func Restarts(writes ...Write) (count int) {
 		}
 	}
 	return count
+}
+
+// CheckTurns returns the check of an instance's secret before a handler, and the secret of the program's children.
+func CheckTurns(secret string, next http.Handler) (check http.Handler, childSecret string) {
+	childSecret = newTurnSecret()
+	return checkTurns(secret, childSecret, next), childSecret
 }

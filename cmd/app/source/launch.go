@@ -189,6 +189,9 @@ func (l *launch) variablesOf(i *instance) map[string]string {
 		variables[durablekeys.StateVariable] = "http://" + c.Keys + durablekeys.StatePrefix
 		variables[durablekeys.ServiceVariable] = "http://" + c.Keys + durablekeys.ServicePrefix
 	}
+	if l.project.template.Turns {
+		variables[durablekeys.TurnSecretVariable] = l.turnSecret
+	}
 	return variables
 }
 

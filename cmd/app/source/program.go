@@ -49,6 +49,8 @@ type Program struct {
 	path, group string
 	// hasLocalhost says that its service gets the requests for localhost.
 	hasLocalhost bool
+	// turnSecret is the value of PACELINE_TURN_SECRET for its children.
+	turnSecret string
 
 	cluster  Cluster
 	terminal *terminal
@@ -76,6 +78,7 @@ type Program struct {
 func newProgram(all *Programs, o Options, path, group string) (*Program, error) {
 	p := &Program{options: o, path: path, group: group, terminal: newTerminal(all.screen), driver: all.driver, ports: all.ports, address: all.address}
 	p.relay = &relay{output: p.terminal, scans: make(chan chan struct{}), stopped: make(chan struct{})}
+	p.turnSecret = newTurnSecret()
 	p.retries.open = map[retry]struct{}{}
 	p.writes = ownWrites{dropped: &all.dropped, records: map[string]suspicion{}}
 	p.watcher = watcher{settings: filepath.Join(path, settingsFile), onlySettings: o.Attach != 0, outputs: outputFiles(o.Out, os.Stderr)}

@@ -60,6 +60,7 @@ func (p *Program) post(ctx context.Context, saved *SavedTurn) (*turnjson.Reply, 
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set(durablekeys.TurnSecretHeader, p.turnSecret)
 	request.Header.Set("User-Agent", "paceline-turn")
 	if !saved.hasClient() {
 		request.Header.Set("User-Agent", "paceline-"+saved.Kind)
