@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """A bank. Each account is a durable key, and each payment takes effect exactly once."""
+import hmac
 import json
 import traceback
 from http.server import BaseHTTPRequestHandler
@@ -30,6 +31,10 @@ class Turns(BaseHTTPRequestHandler):
         self.respond(200 if self.path == "/healthz" else 404)
 
     def do_POST(self) -> None:
+        if not self.is_from_node():
+            self.respond(403)
+            return
+
         try:
             turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             reply = json.dumps(handle(turn), allow_nan=False).encode()
@@ -38,6 +43,14 @@ class Turns(BaseHTTPRequestHandler):
             self.respond(500)
         else:
             self.respond(200, reply)
+
+    def is_from_node(self) -> bool:
+        """Check the instance's secret. Without one, as in a debugger, refuse only web pages."""
+        secret = environ.get("PACELINE_TURN_SECRET")
+        if not secret:
+            return "Origin" not in self.headers
+        given = self.headers.get("Paceline-Shard-Secret", "")
+        return hmac.compare_digest(given.encode(), secret.encode())
 
     def respond(self, status: int, body: bytes = b"") -> None:
         self.send_response_only(status)

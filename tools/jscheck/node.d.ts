@@ -1,8 +1,16 @@
 // The parts of Node.js and of the package ws that the examples use. Only Debian's own
 // build of Node.js comes with declarations, and any build must do.
 
+declare module 'node:buffer' {
+  export const Buffer: { from(text: string): Uint8Array }
+}
+
 declare module 'node:child_process' {
   export function execFile(file: string, args: string[], done: (error: Error | null) => void): void
+}
+
+declare module 'node:crypto' {
+  export function timingSafeEqual(a: Uint8Array, b: Uint8Array): boolean
 }
 
 declare module 'node:fs' {

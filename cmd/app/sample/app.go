@@ -15,12 +15,13 @@ import (
 
 // app is the state of one running sample.
 type app struct {
-	fault    string
-	who      identity
-	storage  storage
-	failing  atomic.Bool
-	requests atomic.Int64
-	inflight atomic.Int64
+	fault      string
+	who        identity
+	storage    storage
+	turnSecret string
+	failing    atomic.Bool
+	requests   atomic.Int64
+	inflight   atomic.Int64
 }
 
 // identity is the answer of /whoami.
@@ -34,8 +35,9 @@ type identity struct {
 
 func newApp(env func(string) string) *app {
 	return &app{
-		fault:   env("SAMPLE_FAULT"),
-		storage: storage{address: env("PACELINE_STATE"), token: env("PACELINE_TOKEN")},
+		fault:      env("SAMPLE_FAULT"),
+		storage:    storage{address: env("PACELINE_STATE"), token: env("PACELINE_TOKEN")},
+		turnSecret: env("PACELINE_TURN_SECRET"),
 		who: identity{
 			Instance: env("PACELINE_INSTANCE"), Group: env("PACELINE_GROUP"), Zone: env("PACELINE_ZONE"),
 			Node: env("PACELINE_NODE"), PID: os.Getpid(),

@@ -1,6 +1,7 @@
 package sample
 
 import (
+	"crypto/subtle"
 	"encoding/json"
 	"net/http"
 )
@@ -45,8 +46,21 @@ type statement struct {
 	Node     string `json:"node"`
 }
 
+// isFromNode reports whether a turn has the instance's secret. Without one, it refuses only web pages.
+func (a *app) isFromNode(r *http.Request) bool {
+	if a.turnSecret == "" {
+		return r.Header.Get("Origin") == ""
+	}
+	return subtle.ConstantTimeCompare([]byte(r.Header.Get("Paceline-Shard-Secret")), []byte(a.turnSecret)) == 1
+}
+
 // bank replies to a turn of an account.
 func (a *app) bank(w http.ResponseWriter, r *http.Request) {
+	if !a.isFromNode(r) {
+		http.Error(w, "only a node can send a turn", http.StatusForbidden)
+		return
+	}
+
 	t := turn{Values: account{openingBalance}}
 	if err := json.NewDecoder(r.Body).Decode(&t); err != nil || t.Kind == "" {
 		http.Error(w, "the bank needs turns; deploy with --shard-key path:2 --turns", http.StatusBadRequest)

@@ -36,3 +36,33 @@ func TestBankRepliesToTurns(t *testing.T) {
 		}
 	}
 }
+
+func TestBankRefusesForgedTurns(t *testing.T) {
+	for _, c := range []struct {
+		secret string
+		header http.Header
+		want   int
+	}{
+		{"right", http.Header{"Paceline-Shard-Secret": {"right"}}, http.StatusOK},
+		{"right", http.Header{"Paceline-Shard-Secret": {"wrong"}}, http.StatusForbidden},
+		{"right", http.Header{}, http.StatusForbidden},
+		{"", http.Header{"Origin": {"https://foreign.test"}}, http.StatusForbidden},
+	} {
+		r := start(t, "PACELINE_TURN_SECRET="+c.secret)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, r.url, strings.NewReader(`{"kind":"request"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = c.header
+
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+
+		if resp.StatusCode != c.want {
+			t.Errorf("%+v: got %s", c, resp.Status)
+		}
+	}
+}

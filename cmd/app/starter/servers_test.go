@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cmd/app/starter"
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
@@ -54,6 +56,7 @@ func TestProgramsWithTurns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			program := prepare(t)
 			t.Run("listens on IPv6 without a resolver", func(t *testing.T) { listensOnIPv6(t, program) })
+			t.Run("refuses forged turns", func(t *testing.T) { refusesForgedTurns(t, program) })
 
 			url := start(t, program, "127.0.0.1")
 			t.Run("responds to no GET but its health check", func(t *testing.T) { respondsOnlyToItsCheck(t, url) })
@@ -77,7 +80,10 @@ func TestTheCheckoutRefusesOnlyUnknownMessages(t *testing.T) {
 		"python/checkout.py": "python3", "python/billing.py": "python3", "node/checkout.mjs": "node", "node/billing.mjs": "node",
 	} {
 		t.Run(path, func(t *testing.T) {
-			url := start(t, example("checkout/"+path, tool)(t), "127.0.0.1")
+			program := example("checkout/"+path, tool)(t)
+			t.Run("refuses forged turns", func(t *testing.T) { refusesForgedTurns(t, program) })
+
+			url := start(t, program, "127.0.0.1")
 			refusesUnknownMessages(t, url)
 			if strings.Contains(path, "billing") {
 				acceptsMessage(t, url, `{"customer": "anna", "total": 5}`, "total", 5)
@@ -137,6 +143,39 @@ func listensOnIPv6(t *testing.T, program string) {
 	must(t, l.Close())
 
 	send(t, http.MethodGet, start(t, program, "::1")+"/healthz", "")
+}
+
+func refusesForgedTurns(t *testing.T, program string) {
+	const header, page = durablekeys.TurnSecretHeader, "https://foreign.test"
+	secret := fsm.TurnSecret([]byte("key"))
+
+	t.Run("with a secret", func(t *testing.T) {
+		url := start(t, program, "127.0.0.1", durablekeys.TurnSecretVariable+"="+secret)
+		wantStatus(t, url, http.Header{header: {secret}}, http.StatusOK)
+		wantStatus(t, url, http.Header{}, http.StatusForbidden)
+		for _, wrong := range []string{"", fsm.TurnSecret([]byte("other")), secret[:10], secret + "0", "é" + secret[2:]} {
+			wantStatus(t, url, http.Header{header: {wrong}}, http.StatusForbidden)
+		}
+
+		if resp, _ := send(t, http.MethodGet, url+"/healthz", ""); resp.StatusCode != http.StatusOK {
+			t.Errorf("the health check gets %s", resp.Status)
+		}
+	})
+
+	t.Run("without one", func(t *testing.T) {
+		url := start(t, program, "127.0.0.1")
+		wantStatus(t, url, http.Header{header: {secret}}, http.StatusOK)
+		wantStatus(t, url, http.Header{"Origin": {page}}, http.StatusForbidden)
+	})
+}
+
+// wantStatus posts a turn with a header. A refusal must be empty, which no handler's reply is.
+func wantStatus(t *testing.T, url string, header http.Header, want int) {
+	t.Helper()
+	resp, reply := sendWith(t, header, http.MethodPost, url, fmt.Sprintf(messageTurn, "null"))
+	if resp.StatusCode != want || (reply == "") != (want == http.StatusForbidden) {
+		t.Errorf("with %v, got %s: %s", header, resp.Status, reply)
+	}
 }
 
 func respondsOnlyToItsCheck(t *testing.T, url string) {
@@ -225,8 +264,14 @@ func postTurn(t *testing.T, url, name, extra string) (*http.Response, string) {
 // send fails the test unless the request gets a whole response.
 func send(t *testing.T, method, url, body string) (*http.Response, string) {
 	t.Helper()
+	return sendWith(t, http.Header{}, method, url, body)
+}
+
+func sendWith(t *testing.T, header http.Header, method, url, body string) (*http.Response, string) {
+	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	must(t, err)
+	req.Header = header
 
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: deadline}
 	resp, err := client.Do(req)
@@ -239,7 +284,7 @@ func send(t *testing.T, method, url, body string) (*http.Response, string) {
 }
 
 // start runs a program in its folder until the test ends, and returns its URL once it listens.
-func start(t *testing.T, program, ip string) string {
+func start(t *testing.T, program, ip string, variables ...string) string {
 	t.Helper()
 	hooks := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(hooks, "sitecustomize.py"), []byte(noLookups), 0o600))
@@ -248,6 +293,7 @@ func start(t *testing.T, program, ip string) string {
 	cmd := exec.Command(program)
 	cmd.Dir = filepath.Dir(program)
 	cmd.Env = append(cmd.Environ(), "PACELINE_ADDRESS="+ip, "PORT="+port, "PYTHONPATH="+hooks, "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(cmd.Env, variables...)
 	cmd.Stderr = t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must(t, cmd.Start())

@@ -1,5 +1,7 @@
 """The bank as a Django project in one file. All turns arrive at one view."""
+import hmac
 import json
+from os import environ
 from typing import Any
 
 from django.conf import settings
@@ -26,13 +28,25 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
             "send": [{"to": order.get("to"), "body": {"amount": order["amount"]}}]}
 
 
+def is_from_node(request: HttpRequest) -> bool:
+    """Check the instance's secret. Without one, as in a debugger, refuse only web pages."""
+    secret = environ.get("PACELINE_TURN_SECRET")
+    if not secret:
+        return "Origin" not in request.headers
+    given = request.headers.get("Paceline-Shard-Secret", "")
+    return hmac.compare_digest(given.encode(), secret.encode())
+
+
 def turns(request: HttpRequest) -> HttpResponse:
+    if not is_from_node(request):
+        return HttpResponse(status=403)
+
     reply = json.dumps(handle(json.loads(request.body)), allow_nan=False).encode()
     return HttpResponse(reply, "application/json", headers={"Content-Length": len(reply)})
 
 
 urlpatterns = [
-    path("", csrf_exempt(require_POST(turns))),  # Paceline sends the turns, and has no CSRF token
+    path("", csrf_exempt(require_POST(turns))),  # a turn has a secret, and no CSRF token
     path("healthz", lambda request: HttpResponse()),
 ]
 

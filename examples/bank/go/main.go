@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/subtle"
 	"encoding/json"
 	"log"
 	"net"
@@ -71,7 +72,21 @@ func receive(t turn) reply {
 	return reply{Values: &account{t.Values.Balance + m.Amount}}
 }
 
+// isFromNode reports whether a turn has the instance's secret. Without one, as in a debugger, it refuses only web pages.
+func isFromNode(r *http.Request) bool {
+	secret := os.Getenv("PACELINE_TURN_SECRET")
+	if secret == "" {
+		return r.Header.Get("Origin") == ""
+	}
+	return subtle.ConstantTimeCompare([]byte(r.Header.Get("Paceline-Shard-Secret")), []byte(secret)) == 1
+}
+
 func serveTurn(w http.ResponseWriter, r *http.Request) {
+	if !isFromNode(r) {
+		w.WriteHeader(http.StatusForbidden)
+		return
+	}
+
 	t := turn{Values: account{Balance: 100}} // a new key has no values, and keeps this default
 	if err := json.NewDecoder(r.Body).Decode(&t); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

@@ -26,12 +26,27 @@ function handle(array $turn): array
     ];
 }
 
+/** Checks the instance's secret. Without one, as in a debugger, it refuses only web pages. */
+function is_from_node(): bool
+{
+    $secret = (string) getenv('PACELINE_TURN_SECRET');
+    if ($secret === '') {
+        return !isset($_SERVER['HTTP_ORIGIN']);
+    }
+    return hash_equals($secret, $_SERVER['HTTP_PACELINE_SHARD_SECRET'] ?? '');
+}
+
 /** Reads the turn. Half an emoji, which JSON allows and json_decode refuses, becomes U+FFFD. */
 function read_turn(): array
 {
     $half = '/\\\\(\\\\|ud[89ab]..\\\\ud[c-f]..)(*SKIP)(*FAIL)|\\\\ud[89a-f]../i';
     $json = preg_replace($half, "\u{FFFD}", file_get_contents('php://input'));
     return json_decode($json, true, flags: JSON_THROW_ON_ERROR);
+}
+
+if ($_SERVER['REQUEST_METHOD'] === 'POST' && !is_from_node()) {
+    http_response_code(403);
+    exit;
 }
 
 if ($_SERVER['REQUEST_METHOD'] === 'POST') {

@@ -1,7 +1,22 @@
 // The web server of both services.
+import { Buffer } from 'node:buffer'
+import { timingSafeEqual } from 'node:crypto'
 import { createServer } from 'node:http'
 import process from 'node:process'
 import { json } from 'node:stream/consumers'
+
+/**
+ * Checks the instance's secret. Without one, as in a debugger, it refuses only web pages.
+ * @param {import('node:http').IncomingMessage} request
+ */
+function isFromNode({ headers }) {
+  const secret = Buffer.from(process.env.PACELINE_TURN_SECRET ?? '')
+  if (secret.length === 0) {
+    return headers.origin === undefined
+  }
+  const given = Buffer.from(String(headers['paceline-shard-secret'] ?? ''))
+  return given.length === secret.length && timingSafeEqual(given, secret)
+}
 
 /**
  * Passes each turn to handle.
@@ -11,6 +26,10 @@ export function serve(handle) {
   const server = createServer(async (request, response) => {
     if (request.method !== 'POST') { // a health check
       response.end()
+      return
+    }
+    if (!isFromNode(request)) {
+      response.writeHead(403).end()
       return
     }
 

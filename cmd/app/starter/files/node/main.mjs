@@ -1,5 +1,7 @@
 #!/usr/bin/env node
 // The web server, which passes each turn to handler.mjs.
+import { Buffer } from 'node:buffer'
+import { timingSafeEqual } from 'node:crypto'
 import { createServer } from 'node:http'
 import process from 'node:process'
 import { json } from 'node:stream/consumers'
@@ -18,9 +20,26 @@ function refuseNaN(name, value) {
   return value
 }
 
+/**
+ * Checks the instance's secret. Without one, as in a debugger, it refuses only web pages.
+ * @param {import('node:http').IncomingMessage} request
+ */
+function isFromNode({ headers }) {
+  const secret = Buffer.from(process.env.PACELINE_TURN_SECRET ?? '')
+  if (secret.length === 0) {
+    return headers.origin === undefined
+  }
+  const given = Buffer.from(String(headers['paceline-shard-secret'] ?? ''))
+  return given.length === secret.length && timingSafeEqual(given, secret)
+}
+
 const server = createServer(async (request, response) => {
   if (request.method !== 'POST') {
     response.writeHead(request.url === '/healthz' ? 200 : 404).end()
+    return
+  }
+  if (!isFromNode(request)) {
+    response.writeHead(403).end()
     return
   }
 
