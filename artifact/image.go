@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"path"
 
 	"github.com/pacelinehq/paceline/internal/input/imagelayer"
 )
@@ -18,16 +19,32 @@ func checkImage(ctx context.Context, dir string) error {
 	}
 	defer closeQuietly(root)
 
-	var images []struct{ Layers []string }
-	if json.Unmarshal(readHead(root, "manifest.json", maxManifest), &images) != nil || len(images) == 0 {
+	images := ImageLayers(root)
+	if len(images) == 0 {
 		return nil
 	}
 
-	for _, image := range images {
-		err = imagelayer.Check(ctx, root.FS(), image.Layers)
+	for _, layers := range images {
+		err = imagelayer.Check(ctx, root.FS(), layers)
 		if !errors.Is(err, imagelayer.ErrTooLarge) && !errors.Is(err, imagelayer.ErrCompression) {
 			return nil
 		}
 	}
 	return invalid("cannot run on a node: %v", err).WithHint(imagelayer.Remedy)
+}
+
+// ImageLayers returns the names of each image's layers in an unpacked archive of `docker save`; nil for other files.
+func ImageLayers(root *os.Root) (images [][]string) {
+	var manifest []struct{ Layers []string }
+	if json.Unmarshal(readHead(root, "manifest.json", maxManifest), &manifest) != nil {
+		return nil
+	}
+
+	for _, image := range manifest {
+		for k, name := range image.Layers {
+			image.Layers[k] = path.Clean(name)
+		}
+		images = append(images, image.Layers)
+	}
+	return images
 }

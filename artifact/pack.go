@@ -20,12 +20,28 @@ import (
 // and returns its digest. Only names, contents and executable bits count. Of a directory,
 // the directories called .git are left out, and what its .pacelineignore lists.
 func Pack(ctx context.Context, w io.Writer, source string) (digest string, err error) {
+	return PackExcept(ctx, w, source, func(string) (Filter, error) { return keepAll, nil })
+}
+
+// Filter reports whether [PackExcept] leaves an entry out. The name is relative to the root, with slashes, and a link's info is that of
+// the link.
+type Filter func(name string, info fs.FileInfo) (isLeftOut bool)
+
+func keepAll(string, fs.FileInfo) bool { return false }
+
+// PackExcept is [Pack] with a filter. Before it writes anything, it calls filterFor with the root of the files: the directory, or
+// an unpacked copy of the source.
+func PackExcept(ctx context.Context, w io.Writer, source string, filterFor func(root string) (Filter, error)) (digest string, err error) {
 	info, err := os.Stat(source)
 	switch {
 	case err != nil:
 		return "", err
 	case info.IsDir():
-		return PackExcept(ctx, w, source, keepAll)
+		rules, err := ignorefile.Read(source)
+		if err != nil {
+			return "", err
+		}
+		return packRoot(ctx, w, source, rules, filterFor)
 	case !info.Mode().IsRegular():
 		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
 	case info.Size() > fsm.MaxArtifact:
@@ -39,28 +55,23 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	if err := unpack(ctx, source, dir, filepath.Base(source), func(int64) error { return nil }); err != nil {
 		return "", err
 	}
-	if err := checkImage(ctx, dir); err != nil {
-		return "", err
-	}
-	return packDir(ctx, w, dir, keepAll)
+	return packRoot(ctx, w, dir, nil, filterFor)
 }
 
-// PackExcept is [Pack] for a directory. It also leaves out the entries for which isLeftOut is true. Their names are relative to the
-// directory, with slashes, and a link's info is that of the link.
-func PackExcept(ctx context.Context, w io.Writer, dir string, isLeftOut func(name string, info fs.FileInfo) bool) (digest string, err error) {
-	rules, err := ignorefile.Read(dir)
+// packRoot packs a directory without the entries that the rules or the filter leave out. The filter sees only what the rules keep.
+func packRoot(ctx context.Context, w io.Writer, root string, rules ignorefile.Rules, filterFor func(string) (Filter, error)) (string, error) {
+	if err := checkImage(ctx, root); err != nil {
+		return "", err
+	}
+	isLeftOut, err := filterFor(root)
 	if err != nil {
 		return "", err
 	}
-	if err := checkImage(ctx, dir); err != nil {
-		return "", err
-	}
-	return packDir(ctx, w, dir, func(name string, info fs.FileInfo) bool {
+
+	return packDir(ctx, w, root, func(name string, info fs.FileInfo) bool {
 		return rules.Excludes(name, info.IsDir()) || isLeftOut(name, info)
 	})
 }
-
-func keepAll(string, fs.FileInfo) bool { return false }
 
 // PackContent writes one file of any kind as a tar archive, and returns its digest: that of a directory with only this file.
 func PackContent(w io.Writer, name string, content []byte, executable bool) (digest string, err error) {
@@ -87,7 +98,7 @@ func PackContent(w io.Writer, name string, content []byte, executable bool) (dig
 	return digestOf(sum), err
 }
 
-func packDir(ctx context.Context, w io.Writer, dir string, isLeftOut func(string, fs.FileInfo) bool) (string, error) {
+func packDir(ctx context.Context, w io.Writer, dir string, isLeftOut Filter) (string, error) {
 	sum, size := sha256.New(), int64(0)
 	archive := tar.NewWriter(io.MultiWriter(w, sum))
 	err := walk(ctx, dir, func(name string, info fs.FileInfo, link string) (err error) {

@@ -147,6 +147,23 @@ func TestAnImageKeepsItsUserAndItsVolume(t *testing.T) {
 	})
 }
 
+// TestAnImageWithTheEnvFileIsRefused follows the refusal's hint with a real build.
+func TestAnImageWithTheEnvFileIsRefused(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f := unprivilegedDockerFleet(t, 1, "--trust-deployers")
+	d := newDrill(f)
+	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(d.dir, "app", name), []byte(text), 0o600)) }
+
+	must(t, os.Mkdir(filepath.Join(d.dir, "app"), 0o700))
+	write("Dockerfile", "FROM scratch\nCOPY . /app\nCMD [\"/app/start\"]\n")
+	write(".env", "STRIPE_KEY=sk_live_1\n")
+	d.run(f, nil, 2, "deploy web app --build", "add the line .env to app/.dockerignore")
+
+	write(".dockerignore", ".env\n")
+	d.run(f, nil, 0, "deploy web app --build --dry-run")
+}
+
 // TestAStrictNodeSaysWhatItDoesNotAllow deploys an image that needs root, and one that no node may run.
 func TestAStrictNodeSaysWhatItDoesNotAllow(t *testing.T) {
 	t.Parallel()

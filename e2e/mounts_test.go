@@ -61,8 +61,7 @@ func TestSharedVolumesAndMountedFiles(t *testing.T) {
 	d.run(f, nil, 0, "deploy app --image "+image+" --command /bin/sleep --arg 3600 --stop-signal KILL --bake 1ms --backup-max-pause 1m --volume data:/data:shared,overlap")
 	front := "deploy front --image " + image + " --command /bin/nginx --arg=-e --arg=stderr --arg=-c --arg=/etc/nginx.conf --check tcp --bake 1ms --volume cache:/cache " +
 		"--backup-max-pause 1m --volume app/data:/srv:ro --mount nginx.conf:/etc/nginx.conf --mount static:/static --secret-file /run/secrets/key=key"
-	d.run(f, nil, 0, front+" --dry-run", "warning: the upload of static includes .env")
-	write("static/.pacelineignore", ".env")
+	d.run(f, nil, 0, front+" --dry-run", "note: the upload of static leaves out .env")
 	d.run(f, nil, 0, front)
 
 	upload("first")

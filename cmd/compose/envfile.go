@@ -104,7 +104,7 @@ func (r *reader) addVariables(files []string) error {
 			return err
 		}
 		if target, err := realPath(file); err == nil {
-			r.envFiles = append(r.envFiles, target)
+			r.project.envFiles = append(r.project.envFiles, target)
 		}
 	}
 	r.variables.Merge(fromFiles)
@@ -125,7 +125,7 @@ func (r *reader) addEnvFiles(s *types.ServiceConfig) error {
 	for _, file := range s.EnvFiles {
 		at := r.project.documents.at("services", s.Name, "env_file", filepath.Base(file.Path))
 		kind := r.project.examine(file.Path).kind
-		if target, err := realPath(file.Path); err == nil && slices.Contains(r.envFiles, target) {
+		if target, err := realPath(file.Path); err == nil && slices.Contains(r.project.envFiles, target) {
 			kind = pathFile
 		}
 

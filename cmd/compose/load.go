@@ -46,6 +46,7 @@ type Project struct {
 	documents documents
 	paths     map[string]localPath // by the model's absolute paths
 	variables types.Mapping
+	envFiles  []string // of the variables; the user has named them, so they may be anywhere
 	unset     []string // variables that were interpolated as ""
 	// fallbacks are the texts that were interpolated without one of their variables, also by its default.
 	fallbacks map[string]bool
@@ -66,7 +67,6 @@ type reader struct {
 	project   *Project
 	shownDir  string // the project's directory as the user wrote it
 	variables types.Mapping
-	envFiles  []string // the user has named them, so they may be anywhere
 	visited   map[visit]bool
 }
 
@@ -201,7 +201,6 @@ func (r *reader) examinePaths() {
 	p := r.project
 	add := func(path string) { p.paths[path] = p.examine(path) }
 
-	add(filepath.Join(p.Dir, ".env"))
 	for _, s := range p.model.Services {
 		for _, v := range s.Volumes {
 			if v.Type == types.VolumeTypeBind {

@@ -116,7 +116,6 @@ func TestWarningsAboutAccess(t *testing.T) {
 		"is NOT isolated":           web(`tty: true`, "networks: {default: {internal: true}}"),
 		"networks do not separate":  web(`networks: [a, b]`, "networks: {a: , b: }"),
 		"ANYONE":                    web(`environment: {POSTGRES_HOST_AUTH_METHOD: trust}`),
-		"is UPLOADED":               web(`volumes: [".:/app:ro"]`).with(".env", "A=1"),
 		"is in a command":           web(`command: [--pass, "${DB_PASSWORD}"]`).with(".env", "DB_PASSWORD=hunter22"),
 	} {
 		if kind := project.translate(t, compose.Facts{}).kindOf(t, note); kind != compose.AccessWarning {

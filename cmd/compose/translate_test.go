@@ -96,7 +96,6 @@ func TestMounts(t *testing.T) {
 		{"an external volume", web(`volumes: [data:/data]`, "volumes: {data: {external: true}}"), want{review: "would start empty"}},
 		{"a secret", web(`secrets: [db_pw]`, "secrets: {db_pw: {file: ./pw}}"),
 			want{fields: is("template/shop-web secrets", `{"file.db-pw":{"as":"file","path":"/run/secrets/db_pw","secret":"shop-db-pw"}}`)}},
-		{"an uploaded .env", web(`volumes: [".:/app:ro"]`).with(".env", "A=1"), want{note: "./.env is UPLOADED"}},
 	})
 }
 

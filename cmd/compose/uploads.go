@@ -122,24 +122,28 @@ func (t *translation) pinnedImage(s *service) string {
 	return s.Image
 }
 
-// notePrivateUploads names the env files and secrets in a directory that is uploaded.
-func (t *translation) notePrivateUploads() {
-	private := []string{filepath.Join(t.Dir, ".env")}
-	for _, s := range t.services {
+// PrivateFiles returns the paths of the project's env files and of its secrets' files, which uploads leave out. Some may not exist.
+// Services whose profile is off count too, so that an upload has the same digest with any profile.
+func (p *Project) PrivateFiles() []string {
+	private := append([]string{filepath.Join(p.Dir, ".env")}, p.envFiles...)
+	for _, s := range p.model.AllServices() {
 		for _, file := range s.EnvFiles {
 			private = append(private, file.Path)
 		}
 	}
-	for _, name := range t.model.SecretNames() {
-		private = append(private, t.model.Secrets[name].File)
+	for _, secret := range p.model.Secrets {
+		if secret.File != "" {
+			private = append(private, secret.File)
+		}
 	}
 
+	slices.Sort(private)
+	return slices.Compact(private)
+}
+
+// notePrivateUploads warns of passwords in the text of a config.
+func (t *translation) notePrivateUploads() {
 	for _, u := range t.result.Uploads {
-		for _, path := range private {
-			if file := t.paths[path]; u.Name == "" && u.Path != "" && file.kind == pathFile && isWithin(u.Path, file.relative) {
-				t.warn(u.Source, "./%s is UPLOADED with its directory, unless a .pacelineignore there names it", file.relative)
-			}
-		}
 		for _, name := range t.passwordNames() {
 			if strings.Contains(u.Content, t.variables[name]) {
 				t.warn(u.Source, "the value of %s is in a config, which is stored without encryption; make it a secret", name)

@@ -60,7 +60,7 @@ func (v *verbs) findEdits(ctx context.Context, p *project, services []string, de
 	if err != nil {
 		return nil, err
 	}
-	return filecmd.FindMountEdits(ctx, p.client, files, deployed)
+	return filecmd.FindMountEdits(ctx, p.out, p.client, files, deployed)
 }
 
 func (v *verbs) uploadEditsOf(ctx context.Context, p *project, m *member, e *filecmd.MountEdits) error {

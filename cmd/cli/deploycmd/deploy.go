@@ -126,7 +126,7 @@ func Command(env *command.Env) *cobra.Command {
 
 Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
 in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
-asks before it removes a route, a protection, a variable or a secret. It never uploads .env. Of the flags below, it accepts
+asks before it removes a route, a protection, a variable or a secret. Of the flags below, it accepts
 only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
 
 With GROUP, the settings come from the flags, and paceline.yaml is ignored.
@@ -136,6 +136,9 @@ listen on $PORT. The template and group are created if they do not exist, with o
 Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
 If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
 in their common encodings.
+
+Environment files such as .env are not uploaded. Paceline's keys and backups are refused, and so is an image that
+contains one of these files. To upload one anyway, name it in .pacelineignore with a line such as !.env.
 
 The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
@@ -196,20 +199,21 @@ func (d *deployment) prepare(ctx context.Context, env *command.Env, cmd *cobra.C
 
 // uploadProgram uploads what is at a path, or the image that is built from it.
 func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path string) (err error) {
+	source := upload.Source{Path: path, Private: templateflags.EnvFiles(cmd)}
 	if d.build.isOn {
 		built, err := d.buildProgram(ctx, cmd)
 		if err != nil {
 			return err
 		}
 		defer built.Close()
-		path = built.Archive
+		source.Path, source.Context = built.Archive, path
 	}
-	d.noteDockerfile(path)
+	d.noteDockerfile(source.Path)
 
 	if d.isDryRun {
-		d.upload, err = upload.Describe(ctx, d.out, path)
+		d.upload, err = upload.Describe(ctx, d.out, source)
 	} else {
-		d.upload, err = upload.Artifact(ctx, d.out, d.c, path)
+		d.upload, err = upload.Artifact(ctx, d.out, d.c, source)
 	}
 	return err
 }

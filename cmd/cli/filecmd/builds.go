@@ -164,17 +164,11 @@ func (f *fileFlags) preparePrograms(ctx context.Context, env *command.Env, c *cl
 		}
 	}
 
-	f.artifacts, err = hashArtifacts(ctx, f.fleet.items, func(path string, isMount bool, pack upload.PackFunc) (localArtifact, error) {
-		switch {
-		case f.isFolder && !isMount && isDirectory(path):
-			return f.stage.snapshotWithoutEnv(path, upload.PackWithoutEnv(ctx, path, filepath.Dir(f.files[0])))
-		case f.isFolder:
-			return f.stage.snapshotWithoutEnv(path, pack)
-		case f.mayBuild:
-			return f.stage.snapshot(path, pack)
-		}
-		return hashPacked(path, pack)
-	})
+	hash := hashPacked
+	if f.isFolder || f.mayBuild {
+		hash = f.stage.snapshot
+	}
+	f.artifacts, err = hashArtifacts(ctx, env.Out, f.fleet.items, hash)
 	if err == nil && f.isFolder {
 		f.completeCommands()
 	}

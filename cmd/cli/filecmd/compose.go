@@ -210,9 +210,9 @@ func (f *fileFlags) makeArtifacts(
 		var err error
 
 		if u.Build != nil {
-			made, imageVolumes[u.ID], err = f.stage.image(ctx, out, c, u)
+			made, imageVolumes[u.ID], err = f.stage.image(ctx, out, c, project, u)
 		} else {
-			made, err = hashFiles(ctx, project, u)
+			made, err = hashFiles(ctx, out, project, u)
 		}
 		if err != nil {
 			return nil, ErrUpload(u, err)

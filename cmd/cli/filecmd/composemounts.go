@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/cmd/cli/upload"
 	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -24,11 +25,12 @@ type MountEdits struct {
 	// isRemounted is true if a mount may have had another local path.
 	isRemounted bool
 	artifacts   []localArtifact
-	warnings    []compose.Message
 }
 
 // FindMountEdits compares a project's local files with the mounts that some groups have. It builds and changes nothing.
-func FindMountEdits(ctx context.Context, c *client.Client, project *compose.Project, deployed map[string][]fsm.FileMount) (map[string]*MountEdits, error) {
+func FindMountEdits(
+	ctx context.Context, out *output.Printer, c *client.Client, project *compose.Project, deployed map[string][]fsm.FileMount,
+) (map[string]*MountEdits, error) {
 	facts, err := new(fileFlags).factsOf(ctx, c, project)
 	if err != nil {
 		return nil, err
@@ -50,7 +52,7 @@ func FindMountEdits(ctx context.Context, c *client.Client, project *compose.Proj
 		}
 		edits[r.Name] = &MountEdits{Files: slices.Clone(deployed[r.Name]), isRemounted: slices.Contains(result.Remounted, r.Name)}
 		for _, m := range local {
-			if err := edits[r.Name].compare(ctx, project, result, m); err != nil {
+			if err := edits[r.Name].compare(ctx, out, project, result, m); err != nil {
 				return nil, err
 			}
 		}
@@ -69,7 +71,7 @@ func mountsOf(template compose.Resource) (mounts []fsm.FileMount, err error) {
 }
 
 // compare records a translated mount if the version has other content at its path.
-func (e *MountEdits) compare(ctx context.Context, project *compose.Project, result *compose.Result, local fsm.FileMount) error {
+func (e *MountEdits) compare(ctx context.Context, out *output.Printer, project *compose.Project, result *compose.Result, local fsm.FileMount) error {
 	k := slices.IndexFunc(e.Files, func(m fsm.FileMount) bool { return m.Path == local.Path })
 	n := slices.IndexFunc(result.Uploads, func(u compose.Upload) bool { return u.ID == local.Artifact })
 	if k < 0 || n < 0 { // a new mount needs an up, as under Docker Compose
@@ -77,7 +79,7 @@ func (e *MountEdits) compare(ctx context.Context, project *compose.Project, resu
 	}
 
 	u := result.Uploads[n]
-	made, err := hashFiles(ctx, project, u)
+	made, err := hashFiles(ctx, out, project, u)
 	switch {
 	case err != nil:
 		return ErrUpload(u, err)
@@ -95,24 +97,20 @@ func (e *MountEdits) compare(ctx context.Context, project *compose.Project, resu
 
 	e.Paths = append(e.Paths, "./"+u.Path)
 	e.artifacts = append(e.artifacts, made)
-	for _, note := range result.Notes {
-		if note.Kind == compose.AccessWarning && slices.Contains(note.Places, u.Source) {
-			e.warnings = append(e.warnings, note)
-		}
-	}
 	return nil
 }
 
 // hashFiles hashes an upload that is not an image.
-func hashFiles(ctx context.Context, project *compose.Project, u compose.Upload) (localArtifact, error) {
+func hashFiles(ctx context.Context, out *output.Printer, project *compose.Project, u compose.Upload) (localArtifact, error) {
 	if u.Path == "" {
 		return hashContent(u.Name, u.Content)
 	}
-	return hashMount(ctx, filepath.Join(project.Dir, filepath.FromSlash(u.Path)))
+
+	source := upload.Source{Path: filepath.Join(project.Dir, filepath.FromSlash(u.Path)), Private: project.PrivateFiles()}
+	return hashPath(ctx, out, source, true, hashPacked)
 }
 
-// Upload uploads the edited paths, after the warnings about private files among them.
+// Upload uploads the edited paths.
 func (e *MountEdits) Upload(ctx context.Context, out *output.Printer, c *client.Client) error {
-	printComposeNotes(out, e.warnings)
 	return uploadArtifacts(ctx, out, c, e.artifacts)
 }

@@ -74,7 +74,6 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, d.name()) }
 	}
 
-	d.noteEnvFile(env.Out)
 	req, err := f.fleetRequest(ctx, env, c, client.ApplyRequest{Plan: o.Plan, ChangeVolumes: o.ChangeVolumes, AdoptData: o.AdoptData})
 	if err != nil {
 		return err
@@ -98,16 +97,6 @@ func (d *Folder) name() string {
 		return groups[0].Names[0]
 	}
 	return "yes"
-}
-
-// noteEnvFile says that the folder's .env stays here, unless the template's secrets show that the user knows.
-func (d *Folder) noteEnvFile(out *output.Printer) {
-	for _, p := range programFolders(d.fleet.items) {
-		info, err := os.Stat(filepath.Join(p.path, upload.EnvFile))
-		if err == nil && !info.IsDir() && p.templates[0].Fields["secrets"] == nil {
-			out.Notef("note: %s is never uploaded; give the template of %s its values as environment or secrets", upload.EnvFile, p.templates[0].Names[0])
-		}
-	}
 }
 
 func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags) error {
@@ -168,7 +157,7 @@ func (d *Folder) explainMissingSecrets(ctx context.Context, c *client.Client, er
 
 	names := slices.Sorted(maps.Keys(missing))
 	if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(problem.Detail, "secret "+strconv.Quote(name)) }) {
-		problem.Hint = upload.EnvFile + " is only for paceline dev, and is never uploaded; to type the cluster's value: paceline secret set " + strings.Join(names, "; paceline secret set ")
+		problem.Hint = upload.EnvFile + " is only for paceline dev; to type the cluster's value: paceline secret set " + strings.Join(names, "; paceline secret set ")
 	}
 	return err
 }

@@ -38,7 +38,7 @@ type fileFlags struct {
 	confirm func(context.Context) error
 	// isApply is true for `paceline apply`, and isUp for [ComposeApply]. They print fewer notes than a plan.
 	isApply, isUp bool
-	// isFolder is true for [Folder.Deploy], which always shows its plan, and uploads no .env.
+	// isFolder is true for [Folder.Deploy], which always shows its plan.
 	isFolder bool
 	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
 	beforeWait func(context.Context, []fsm.PlanItem) error

@@ -19,7 +19,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/cli/spec"
-	"github.com/pacelinehq/paceline/cmd/cli/templateflags"
 	"github.com/pacelinehq/paceline/cmd/cli/upload"
 	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
@@ -58,11 +57,11 @@ func artifactUses(template spec.Document) []artifactUse {
 }
 
 // hashFunc packs the program or the mount at a path, to learn its digest.
-type hashFunc func(path string, isMount bool, pack upload.PackFunc) (localArtifact, error)
+type hashFunc func(path string, pack upload.PackFunc) (localArtifact, error)
 
 // hashArtifacts replaces each local path in the templates' artifact fields with the digest of its content, and returns the artifacts
 // to upload, each once. It uploads nothing.
-func hashArtifacts(ctx context.Context, items []Item, hash hashFunc) ([]localArtifact, error) {
+func hashArtifacts(ctx context.Context, out *output.Printer, items []Item, hash hashFunc) ([]localArtifact, error) {
 	type source struct {
 		path    string
 		isMount bool // a mounted archive stays packed, so one path can have two digests
@@ -88,7 +87,8 @@ func hashArtifacts(ctx context.Context, items []Item, hash hashFunc) ([]localArt
 
 			from := source{path: path, isMount: use.within != ""}
 			if digests[from] == "" {
-				hashed, err := hashPath(ctx, path, from.isMount, hash)
+				local := upload.Source{Path: path, Private: []string{filepath.Join(filepath.Dir(file), upload.EnvFile)}}
+				hashed, err := hashPath(ctx, out, local, from.isMount, hash)
 				if err != nil {
 					return nil, errArtifact(i, field, pathInFile, err)
 				}
@@ -102,16 +102,16 @@ func hashArtifacts(ctx context.Context, items []Item, hash hashFunc) ([]localArt
 }
 
 // hashPath hashes a program, or a mount. A mounted file stays as it is, even if it is an archive.
-func hashPath(ctx context.Context, path string, isMount bool, hash hashFunc) (localArtifact, error) {
+func hashPath(ctx context.Context, out *output.Printer, s upload.Source, isMount bool, hash hashFunc) (localArtifact, error) {
 	if !isMount {
-		return hash(path, false, upload.PackPath(ctx, path))
+		return hash(s.Path, upload.PackPath(ctx, out, s))
 	}
 
-	pack, _, err := templateflags.LocalMount{Source: path}.Packer(ctx)
+	pack, _, err := upload.PackMount(ctx, out, s)
 	if err != nil {
 		return localArtifact{}, err
 	}
-	return hash(path, true, pack)
+	return hash(s.Path, pack)
 }
 
 // artifactPath resolves an artifact's path relative to the file that names it. It refuses a path that leaves the file's directory,
@@ -165,6 +165,10 @@ func isStream(file string) bool {
 }
 
 func errArtifact(i Item, field, written string, err error) error {
+	if refusal, is := errors.AsType[*exit.UsageError](err); is { // it names the path
+		return exit.Usagef("%s: %s", i.Origin.PlaceOf(field), refusal.Text).WithHint(refusal.Hint)
+	}
+
 	subject := fmt.Sprintf("%s: artifact %q", i.Origin.PlaceOf(field), written)
 
 	bad, isKnown := errors.AsType[*fsm.Error](err)
@@ -214,29 +218,16 @@ func (s *stage) snapshot(path string, pack upload.PackFunc) (localArtifact, erro
 	return localArtifact{path: path, pack: snapshot.Pack, digest: snapshot.Digest}, nil
 }
 
-// snapshotWithoutEnv is [stage.snapshot] for an artifact that must have no file named .env.
-func (s *stage) snapshotWithoutEnv(path string, pack upload.PackFunc) (localArtifact, error) {
-	hashed, err := s.snapshot(path, pack)
-	if err != nil {
-		return hashed, err
-	}
-
-	names, err := s.snapshots[len(s.snapshots)-1].Find(upload.IsPrivate)
-	if len(names) > 0 {
-		err = &fsm.Error{Message: "would upload " + names[0] + ", which nodes store unencrypted", Hint: "leave that file out, and give the template its values as secrets"}
-	}
-	return hashed, err
-}
-
 // image builds an image, and also returns the paths that it declares as volumes.
-func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, u compose.Upload) (localArtifact, []string, error) {
+func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, project *compose.Project, u compose.Upload) (localArtifact, []string, error) {
 	built, err := BuildImage(ctx, out, c, BuildOptions(u))
 	if err != nil {
 		return localArtifact{}, nil, err
 	}
 	s.images = append(s.images, built)
 
-	program, err := hashPacked(built.Archive, upload.PackPath(ctx, built.Archive))
+	source := upload.Source{Path: built.Archive, Context: u.Build.Context, Private: project.PrivateFiles()}
+	program, err := hashPacked(built.Archive, upload.PackPath(ctx, out, source))
 	return program, built.Volumes, err
 }
 
@@ -252,11 +243,6 @@ func BuildOptions(u compose.Upload) dockerbuild.Options {
 func hashPacked(path string, pack upload.PackFunc) (localArtifact, error) {
 	digest, err := pack(io.Discard)
 	return localArtifact{path: path, pack: pack, digest: digest}, err
-}
-
-// hashMount hashes a directory, or one file as it is, even if that is an archive.
-func hashMount(ctx context.Context, path string) (localArtifact, error) {
-	return hashPath(ctx, path, true, func(path string, _ bool, pack upload.PackFunc) (localArtifact, error) { return hashPacked(path, pack) })
 }
 
 // hashContent hashes an artifact that consists of one file, with this name and text.

@@ -38,7 +38,7 @@ func ArtifactCommand(env *command.Env) *cobra.Command {
 	create := env.Verb("upload PATH", "Upload an executable, a directory, or a tar or tar.gz archive",
 		"paceline artifact upload ./build/web\npaceline artifact upload ./dist -o name", command.Exactly(1),
 		command.Showing(env.Out, artifactView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Artifact, error) {
-			up, err := upload.Artifact(ctx, env.Out, c, args[0])
+			up, err := upload.Artifact(ctx, env.Out, c, upload.Source{Path: args[0]})
 			return up.Artifact, err
 		}))
 	list := command.ListAll(env, "list", "List artifacts", "paceline artifact list",
@@ -69,7 +69,7 @@ func uploadForTemplate(ctx context.Context, out *output.Printer, c *client.Clien
 	if err != nil || path == "" || strings.HasPrefix(path, fsm.DigestPrefix) {
 		return err
 	}
-	up, err := upload.Artifact(ctx, out, c, path)
+	up, err := upload.Artifact(ctx, out, c, upload.Source{Path: path, Private: templateflags.EnvFiles(cmd)})
 	if err != nil {
 		return err
 	}

@@ -4,16 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"io"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
@@ -22,9 +18,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/upload"
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// maxMountedFile bounds a single file of --mount, which is read into memory.
-const maxMountedFile = 256 << 20
 
 // fileFields are the flags of the files that a template mounts.
 func fileFields(cmd *cobra.Command, f *spec.Fields) {
@@ -44,11 +37,14 @@ func ChangesFiles(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("mount") || cmd.Flags().Changed("unmount")
 }
 
-// LocalMount is one --mount.
-type LocalMount struct{ Source, path string }
+// localMount is one --mount.
+type localMount struct {
+	source upload.Source
+	path   string
+}
 
 // readLocalMounts parses the values of --mount.
-func readLocalMounts(cmd *cobra.Command) (mounts []LocalMount, _ error) {
+func readLocalMounts(cmd *cobra.Command) (mounts []localMount, _ error) {
 	list, _ := cmd.Flags().GetStringArray("mount")
 	for _, text := range list {
 		spec := strings.TrimSuffix(text, ":ro")
@@ -58,37 +54,13 @@ func readLocalMounts(cmd *cobra.Command) (mounts []LocalMount, _ error) {
 				WithHint("a mount is always read-only; for what the program writes, use --volume")
 		}
 
-		m := LocalMount{Source: spec[:at], path: path.Clean(spec[at+1:])}
-		if slices.ContainsFunc(mounts, func(o LocalMount) bool { return o.path == m.path }) {
+		m := localMount{source: upload.Source{Path: spec[:at], Private: EnvFiles(cmd)}, path: path.Clean(spec[at+1:])}
+		if slices.ContainsFunc(mounts, func(o localMount) bool { return o.path == m.path }) {
 			return nil, fmt.Errorf("--mount names %s twice", m.path)
 		}
 		mounts = append(mounts, m)
 	}
 	return mounts, nil
-}
-
-// Packer returns how a source is packed, and the name that it has in its artifact if it is a single file.
-func (m LocalMount) Packer(ctx context.Context) (pack upload.PackFunc, file string, err error) {
-	info, err := os.Stat(m.Source)
-	switch {
-	case err != nil:
-		return nil, "", exit.Usagef("cannot read what is to be mounted: %v", err)
-	case info.IsDir():
-		return upload.PackPath(ctx, m.Source), "", nil
-	case !info.Mode().IsRegular():
-		return nil, "", exit.Usagef("%s is neither a file nor a directory", m.Source)
-	case info.Size() > maxMountedFile:
-		return nil, "", &exit.UsageError{Text: fmt.Sprintf("%s is larger than %d MiB", m.Source, maxMountedFile>>20), Hint: "mount its directory instead"}
-	}
-
-	file = filepath.Base(m.Source)
-	return func(w io.Writer) (string, error) {
-		content, err := os.ReadFile(m.Source) //archtest:ok its bytes are passed on as they are
-		if err != nil {
-			return "", err
-		}
-		return artifact.PackContent(w, file, content, info.Mode()&0o111 != 0)
-	}, file, nil
 }
 
 // MergeFiles merges --mount and --unmount into the files of base, which is empty for a new template. It uploads the
@@ -128,19 +100,19 @@ func isMountedAt(at string) func(fsm.FileMount) bool {
 }
 
 // uploadMount uploads the source of one --mount, and returns the template's entry for it. If c is nil, it only computes the digest.
-func uploadMount(ctx context.Context, out *output.Printer, c *client.Client, local LocalMount) (m fsm.FileMount, err error) {
-	pack, file, err := local.Packer(ctx)
+func uploadMount(ctx context.Context, out *output.Printer, c *client.Client, local localMount) (m fsm.FileMount, err error) {
+	pack, file, err := upload.PackMount(ctx, out, local.source)
 	if err != nil {
 		return m, err
 	}
 
 	m = fsm.FileMount{Path: local.path, File: file}
 	if c == nil {
-		m.Artifact, err = upload.DigestOf(out, local.Source, pack)
+		m.Artifact, err = upload.DigestOf(out, local.source.Path, pack)
 		return m, err
 	}
 
-	up, err := upload.Packed(ctx, out, c, local.Source, pack)
+	up, err := upload.Packed(ctx, out, c, local.source.Path, pack)
 	if err != nil {
 		return m, err
 	}

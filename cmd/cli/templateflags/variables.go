@@ -153,6 +153,12 @@ func noteKeptVariables(out *output.Printer, base *fsm.Template, patch spec.Docum
 	}
 }
 
+// EnvFiles returns the paths of --env-file; none for a command without that flag.
+func EnvFiles(cmd *cobra.Command) []string {
+	paths, _ := cmd.Flags().GetStringArray("env-file")
+	return paths
+}
+
 // EnvFileField adds --env-file. Call it after adding --env: it overwrites that flag's field with the variables of the files, in
 // their order, and then of --env.
 func EnvFileField(cmd *cobra.Command, f *spec.Fields) {

@@ -74,7 +74,7 @@ func TestAnUploadNamesItsMissingPackages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var stderr strings.Builder
 			out := output.New(io.Discard, &stderr, func(string) string { return "" }, time.Now)
-			if _, err := upload.DigestOf(out, "cart", upload.PackPath(t.Context(), writeFolder(t, c.files))); err != nil {
+			if _, err := upload.DigestOf(out, "cart", upload.PackPath(t.Context(), out, upload.Source{Path: writeFolder(t, c.files)})); err != nil {
 				t.Fatal(err)
 			}
 

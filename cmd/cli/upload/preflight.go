@@ -128,7 +128,7 @@ func (p Preflight) warnings(platforms func() []string) (warnings []string) {
 		}
 	}
 	warnings = append(warnings, abridge(localPackages, "packages stay on this machine")...)
-	return slices.Concat(warnings, p.ignoredPackages(rules), p.ignoredOutput(rules), p.unusedVirtualEnv(), p.composerTokens(rules), p.staleGoBinary())
+	return slices.Concat(warnings, p.ignoredPackages(rules), p.ignoredOutput(rules), p.unusedVirtualEnv(), p.staleGoBinary())
 }
 
 // abridge keeps the first findings, and counts the others.
@@ -217,15 +217,6 @@ func (p Preflight) unusedVirtualEnv() []string {
 		return []string{"the nodes run " + p.Command + " with their own python3, which does not load " + path.Dir(own[0]) + advice}
 	}
 	return nil
-}
-
-// composerTokens reports the file in which Composer keeps the tokens of registries, if it is uploaded.
-func (p Preflight) composerTokens(rules ignorefile.Rules) []string {
-	const name = "auth.json"
-	if !exists(p.Dir, "composer.json") || !exists(p.Dir, name) || rules.ExcludesFile(name) {
-		return nil
-	}
-	return []string{"the upload includes Composer's " + name + ", which nodes store unencrypted; list it in " + ignorefile.Name}
 }
 
 // matches reports whether a small file in the folder has a pattern.

@@ -42,8 +42,6 @@ func TestPreflight(t *testing.T) {
 		"its own virtualenv":              {files: files{".venv/pyvenv.cfg": "include-system-site-packages = false\n", "main.py": "import dependencies"}, virtualEnv: "/envs/a"},
 		"a virtualenv that is not loaded": {files: files{".venv/pyvenv.cfg": "", "main.py": "import flask"}, want: "does not load .venv"},
 		"a command in the virtualenv":     {files: files{".venv/pyvenv.cfg": ""}, command: "./.venv/bin/gunicorn", want: "by paths on this machine"},
-		"Composer's tokens":               {files: files{"composer.json": "", "auth.json": ""}, want: "Composer's auth.json"},
-		"Composer's ignored tokens":       {files: files{"composer.json": "", "auth.json": "", ".pacelineignore": "auth.json"}},
 	} {
 		dir := t.TempDir()
 		for file, content := range c.files {

@@ -2,29 +2,18 @@ package upload
 
 import (
 	"archive/tar"
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"math"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
 
-	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
-
-// EnvFile is the name of the file with a developer's secrets.
-const EnvFile = ".env"
-
-// privateName matches the names of a developer's own variables and of npm's registry token, and those of their copies, from
-// editors and by hand.
-var privateName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.(npmrc|envrc|env((\..+)?\.local)?)` +
-	`(~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*)?$`)
 
 // savedTurnName matches the names that `paceline durable save-turn` chooses.
 var savedTurnName = regexp.MustCompile(`^turn-[0-9a-f]{8}\.json$`)
@@ -49,27 +38,8 @@ func isSavedTurn(file string, info os.FileInfo) bool {
 	return json.Unmarshal(text, &turn) == nil && turn.ID != nil && turn.Time != nil && turn.Kind != nil
 }
 
-// IsPrivate reports whether an entry of an artifact is [EnvFile], or a file like it. Those of published packages are not.
-func IsPrivate(h *tar.Header) bool {
-	return h.Typeflag == tar.TypeReg && privateName.MatchString(path.Base(h.Name)) && !strings.Contains(h.Name, "node_modules/")
-}
-
 // IsExecutable reports whether an entry of an artifact is an executable file.
 func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
-
-// PackWithoutEnv is [PackPath] for a directory, without the files of [IsPrivate]. If the [EnvFile] in that directory
-// or in settingsDir is a link, it also leaves out the link's target.
-func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
-	return func(w io.Writer) (string, error) {
-		own, _ := os.Stat(filepath.Join(dir, EnvFile)) // without one, SameFile is false
-		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
-
-		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			isPrivate := privateName.MatchString(path.Base(name)) || isSavedTurn(filepath.Join(dir, name), info)
-			return !info.IsDir() && (isPrivate || os.SameFile(own, info) || os.SameFile(ofSettings, info))
-		})
-	}
-}
 
 // Snapshot is a packed artifact in a scratch file, which later changes of its source do not affect.
 type Snapshot struct {
@@ -116,9 +86,8 @@ func (s *Snapshot) Find(matches func(*tar.Header) bool) (names []string, err err
 	}
 }
 
-// Warn names the files that usually hold passwords, and the packages that are missing, in an upload of source.
+// Warn names the packages that are missing in an upload of source.
 func (s *Snapshot) Warn(out *output.Printer, source string) {
-	warnOfEnvFiles(out, source, s.content())
 	warnOfMissingPackages(out, source, s.content())
 }
 

@@ -2,15 +2,11 @@
 package upload
 
 import (
-	"archive/tar"
 	"context"
 	"errors"
 	"io"
 	"os"
-	"path"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/pacelinehq/paceline/artifact"
@@ -31,22 +27,12 @@ type Uploaded struct {
 
 // Artifact uploads an executable, a directory, a tar or a tar.gz, unless the cluster has it already. It prints one line about
 // the result.
-func Artifact(ctx context.Context, out *output.Printer, c *client.Client, path string) (up Uploaded, err error) {
-	return Packed(ctx, out, c, path, PackPath(ctx, path))
+func Artifact(ctx context.Context, out *output.Printer, c *client.Client, s Source) (up Uploaded, err error) {
+	return Packed(ctx, out, c, s.Path, PackPath(ctx, out, s))
 }
 
 // PackFunc writes an artifact, and returns its digest.
 type PackFunc func(io.Writer) (digest string, err error)
-
-// PackPath returns the function that packs an executable, an archive, or a directory without its saved turns.
-func PackPath(ctx context.Context, path string) PackFunc {
-	return func(w io.Writer) (string, error) {
-		if info, err := os.Stat(path); err != nil || !info.IsDir() {
-			return artifact.Pack(ctx, w, path)
-		}
-		return artifact.PackExcept(ctx, w, path, func(name string, info os.FileInfo) bool { return isSavedTurn(filepath.Join(path, name), info) })
-	}
-}
 
 // packToFile packs what is at a path into a scratch file, which the caller closes.
 func packToFile(out *output.Printer, path string, pack PackFunc) (packed *os.File, digest string, err error) {
@@ -108,23 +94,27 @@ func Packed(ctx context.Context, out *output.Printer, c *client.Client, path str
 }
 
 // Describe is [Artifact] for a dry run: it only reads the path.
-func Describe(ctx context.Context, out *output.Printer, path string) (up Uploaded, err error) {
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		// Pack the directory and discard the result, so that a dry run warns of .env files as an upload does.
-		if _, err := DigestOf(out, path, PackPath(ctx, path)); err != nil {
+func Describe(ctx context.Context, out *output.Printer, s Source) (up Uploaded, err error) {
+	pack := PackPath(ctx, out, s)
+	if isDirectory(s.Path) {
+		// Pack the directory and discard the result, so that a dry run warns of missing packages as an upload does.
+		if _, err := DigestOf(out, s.Path, pack); err != nil {
 			return up, err
 		}
 	}
 
-	up.Artifact, err = artifact.Describe(ctx, PackPath(ctx, path))
+	up.Artifact, err = artifact.Describe(ctx, pack)
 	if err != nil {
-		return up, ErrPacking(path, err)
+		return up, ErrPacking(s.Path, err)
 	}
 	return up, nil
 }
 
 // ErrPacking returns the usage error for a path that cannot be made an artifact.
 func ErrPacking(path string, err error) error {
+	if refusal, is := errors.AsType[*exit.UsageError](err); is {
+		return refusal
+	}
 	if bad, is := errors.AsType[*fsm.Error](err); is {
 		return &exit.UsageError{Text: path + " " + bad.Message, Hint: bad.Hint}
 	}
@@ -164,34 +154,4 @@ func (up Uploaded) FillTemplate(template spec.Document, keepCommand bool) {
 	if template["driver"] == nil && up.Image != nil {
 		template["driver"] = fsm.DriverDocker
 	}
-}
-
-// warnOfEnvFiles names the files of a packed upload that usually hold passwords.
-func warnOfEnvFiles(out *output.Printer, source string, packed io.Reader) {
-	const mostNamed = 3
-
-	var names []string
-	for archive := tar.NewReader(packed); len(names) <= mostNamed; {
-		h, err := archive.Next()
-		if err != nil {
-			break
-		}
-		if h.Typeflag == tar.TypeReg && isEnvFile(path.Base(h.Name)) {
-			names = append(names, output.EscapeField(h.Name))
-		}
-	}
-	if len(names) == 0 {
-		return
-	}
-
-	if len(names) > mostNamed {
-		names[mostNamed] = "more"
-	}
-	out.Notef("warning: the upload of %s includes %s, which nodes store unencrypted; keep passwords in secrets; a directory's .pacelineignore leaves files out",
-		source, strings.Join(names, ", "))
-}
-
-func isEnvFile(name string) bool {
-	isExample := slices.Contains([]string{".example", ".sample", ".template", ".dist"}, path.Ext(name))
-	return path.Ext(name) == ".env" || (strings.HasPrefix(name, ".env.") && !isExample)
 }

@@ -119,6 +119,38 @@ func (rules Rules) Includes(name string, isDir bool) bool {
 	return rule.isNegated
 }
 
+// Names reports whether a line such as !.env includes a file by its name. Patterns such as !* are passed over, because their
+// author did not have this file in mind.
+func (rules Rules) Names(name string) bool {
+	names := strings.Split(name, "/")
+	for _, rule := range slices.Backward(rules) {
+		if rule.dirsOnly || !rule.matches(names) {
+			continue
+		}
+		if !rule.isNegated || !hasWildcard(rule.segments[len(rule.segments)-1]) {
+			return rule.isNegated
+		}
+	}
+	return false
+}
+
+func hasWildcard(segment string) bool {
+	for k := 0; k < len(segment); k++ {
+		switch segment[k] {
+		case '\\':
+			k++
+		case '*', '?', '[':
+			return true
+		}
+	}
+	return false
+}
+
+var escaper = strings.NewReplacer(`\`, `\\`, `[`, `\[`, `]`, `\]`, `*`, `\*`, `?`, `\?`)
+
+// Escape returns the pattern that matches a name literally.
+func Escape(name string) string { return escaper.Replace(name) }
+
 // last returns the last rule that matches an entry.
 func (rules Rules) last(name string, isDir bool) (_ ignoreRule, isMatch bool) {
 	if len(rules) == 0 {

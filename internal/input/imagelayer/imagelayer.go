@@ -6,6 +6,7 @@
 package imagelayer
 
 import (
+	"archive/tar"
 	"bufio"
 	"bytes"
 	"compress/gzip"
@@ -13,7 +14,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"io/fs"
 
@@ -59,11 +59,38 @@ func Check(ctx context.Context, archive fs.FS, names []string) error {
 
 // Describe is [Check] that also hashes and describes each layer.
 func Describe(ctx context.Context, archive fs.FS, names []string) ([]Layer, error) {
-	return readAll(ctx, archive, names, allowance, sha256.New())
+	var digests []string
+	layers, err := readAll(ctx, archive, names, allowance, func(content io.Reader) {
+		sum := sha256.New()
+		_, _ = io.Copy(sum, content) // readAll reports the error
+		digests = append(digests, fmt.Sprintf("sha256:%x", sum.Sum(nil)))
+	})
+
+	for k := range layers {
+		layers[k].Digest = digests[k]
+	}
+	return layers, err
 }
 
-// readAll unpacks layers within their bound, which is at least allowed bytes. sum is nil if no digests are needed.
-func readAll(ctx context.Context, archive fs.FS, names []string, allowed int64, sum hash.Hash) ([]Layer, error) {
+// Files is [Check] that also visits the regular files of each layer, including files that a later layer deletes.
+func Files(ctx context.Context, archive fs.FS, names []string, visit func(*tar.Header, io.Reader)) error {
+	_, err := readAll(ctx, archive, names, allowance, func(content io.Reader) {
+		for layer := tar.NewReader(content); ; {
+			h, err := layer.Next()
+			if err != nil {
+				return
+			}
+			if h.Typeflag == tar.TypeReg {
+				visit(h, layer)
+			}
+		}
+	})
+	return err
+}
+
+// readAll unpacks layers within their bound, which is at least allowed bytes. Unless consume is nil, it is called with the content
+// of each layer, and may read any part of it.
+func readAll(ctx context.Context, archive fs.FS, names []string, allowed int64, consume func(io.Reader)) ([]Layer, error) {
 	if len(names) > MaxLayers {
 		return nil, fmt.Errorf("the image has %d layers; at most %d are allowed", len(names), MaxLayers)
 	}
@@ -81,7 +108,7 @@ func readAll(ctx context.Context, archive fs.FS, names []string, allowed int64, 
 	layers := make([]Layer, len(names))
 	for k, name := range names {
 		var err error
-		if layers[k], err = read(ctx, archive, name, left, sum); err != nil {
+		if layers[k], err = read(ctx, archive, name, left, consume); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		left -= layers[k].Size
@@ -90,7 +117,7 @@ func readAll(ctx context.Context, archive fs.FS, names []string, allowed int64, 
 }
 
 // read unpacks one layer to at most limit bytes.
-func read(ctx context.Context, archive fs.FS, name string, limit int64, sum hash.Hash) (layer Layer, err error) {
+func read(ctx context.Context, archive fs.FS, name string, limit int64, consume func(io.Reader)) (layer Layer, err error) {
 	file, err := archive.Open(name)
 	if err != nil {
 		return layer, err
@@ -103,34 +130,37 @@ func read(ctx context.Context, archive fs.FS, name string, limit int64, sum hash
 	}
 	defer content.Close() //nolint:errcheck // only read
 
-	to := io.Discard
-	if sum != nil {
-		sum.Reset()
-		to = sum
+	bounded := &meter{ctx: ctx, content: content, limit: limit}
+	if consume != nil {
+		consume(bounded)
+	}
+	_, err = io.Copy(io.Discard, bounded)
+	return Layer{Size: bounded.size, IsZstd: isZstd}, err
+}
+
+// meter counts a layer's content. It fails when the context ends or the limit is passed, and repeats its first error.
+type meter struct {
+	ctx         context.Context
+	content     io.Reader
+	size, limit int64
+	err         error
+}
+
+// Read implements [io.Reader].
+func (m *meter) Read(p []byte) (n int, _ error) {
+	if m.err == nil {
+		m.err = m.ctx.Err()
+	}
+	if m.err != nil {
+		return 0, m.err
 	}
 
-	const step = 16 << 20 // between two looks at the context
-	for err == nil && layer.Size <= limit {
-		if ctx.Err() != nil {
-			return layer, ctx.Err()
-		}
-
-		var n int64
-		n, err = io.CopyN(to, content, min(step, limit-layer.Size+1))
-		layer.Size += n
+	n, m.err = m.content.Read(p)
+	m.size += int64(n)
+	if m.size > m.limit {
+		m.err = ErrTooLarge
 	}
-	if layer.Size > limit {
-		return layer, ErrTooLarge
-	}
-	if !errors.Is(err, io.EOF) {
-		return layer, err
-	}
-
-	layer.IsZstd = isZstd
-	if sum != nil {
-		layer.Digest = fmt.Sprintf("sha256:%x", sum.Sum(nil))
-	}
-	return layer, nil
+	return n, m.err
 }
 
 // Unpack returns the content of a layer, without any bound, and reports whether the layer is compressed with zstd.

@@ -46,15 +46,12 @@ const (
 	snapshotMagic = "PLSNAP"
 )
 
-// keyPatterns also match a key with a comment or a typo, and one inside a JSON file.
-var keyPatterns = []struct {
-	pattern *regexp.Regexp
-	key     occupant
-}{
-	{regexp.MustCompile(`plr1-[0-9a-z]{20}`), recoveryKey},
-	{regexp.MustCompile(`plk1-[0-9a-z]{20}`), clusterKey},
-	{regexp.MustCompile(`-----BEGIN [A-Z0-9 ]*PRIVATE KEY|AGE-SECRET-KEY-`), privateKey},
-}
+// The patterns also match a key with a comment or a typo, and one inside a JSON file.
+var (
+	recoveryKeyPattern = regexp.MustCompile(`plr1-[0-9a-z]{20}`)
+	clusterKeyPattern  = regexp.MustCompile(`plk1-[0-9a-z]{20}`)
+	privateKeyPattern  = regexp.MustCompile(`-----BEGIN [A-Z0-9 ]*PRIVATE KEY|AGE-SECRET-KEY-`)
+)
 
 // check returns an [*Error] if a kind of file must not be written to a path.
 func check(path string, kind Kind) error {
@@ -130,20 +127,39 @@ func inspect(path string) (occupant, error) {
 }
 
 func recognize(head []byte) occupant {
-	switch {
+	found := recognizeOwn(head)
+	if found == ordinary && privateKeyPattern.Match(asASCII(head)) {
+		return privateKey
+	}
+	return found
+}
+
+// recognizeOwn recognizes the keys and archives that Paceline writes.
+func recognizeOwn(head []byte) occupant {
+	switch text := asASCII(head); {
 	case bytes.HasPrefix(head, []byte(backupMagic)):
 		return backup
 	case bytes.HasPrefix(head, []byte(snapshotMagic)):
 		return snapshot
-	}
-
-	text := bytes.ReplaceAll(head, []byte{0}, nil) // keys are ASCII, so this finds them in UTF-16 and UTF-32 too
-	for _, k := range keyPatterns {
-		if k.pattern.Match(text) {
-			return k.key
-		}
+	case recoveryKeyPattern.Match(text):
+		return recoveryKey
+	case clusterKeyPattern.Match(text):
+		return clusterKey
 	}
 	return ordinary
+}
+
+// asASCII removes zero bytes. Keys are ASCII, so the patterns then find them in UTF-16 and UTF-32 too.
+func asASCII(head []byte) []byte { return bytes.ReplaceAll(head, []byte{0}, nil) }
+
+// OwnSecret reads the start of a file, and returns "a recovery key", "a cluster key", "a backup" or "a snapshot". It returns ""
+// for any other file, including other programs' private keys.
+func OwnSecret(content io.Reader) string {
+	head, _ := io.ReadAll(io.LimitReader(content, headSize)) // whoever needs the whole file reports the error
+	if found := recognizeOwn(head); found != ordinary {
+		return string(found)
+	}
+	return ""
 }
 
 // isStandardStream reports whether a path is a link such as /dev/stdout. While the stream is redirected to a file,
