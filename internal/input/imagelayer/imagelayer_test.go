@@ -3,6 +3,7 @@ package imagelayer_test
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -59,6 +60,11 @@ func TestEveryCompressionGivesTheSameLayer(t *testing.T) {
 func TestTheBoundIsOnTheWholeImage(t *testing.T) {
 	const allowed = 8 << 20
 	gzipped, zstded := packed(t, "gzip", make([]byte, allowed/2)), packed(t, "zstd", make([]byte, allowed/2))
+	consumers := map[string]func(io.Reader){
+		"nothing":    nil,
+		"a part":     func(content io.Reader) { _, _ = io.CopyN(io.Discard, content, 1000) },
+		"everything": func(content io.Reader) { _, _ = io.Copy(io.Discard, content) },
+	}
 
 	for name, c := range map[string]struct {
 		layers [][]byte
@@ -75,8 +81,38 @@ func TestTheBoundIsOnTheWholeImage(t *testing.T) {
 		"truncated zstd":              {[][]byte{zstded[:len(zstded)/2]}, io.ErrUnexpectedEOF},
 	} {
 		archive, names := archiveOf(c.layers...)
-		if _, err := imagelayer.ReadAll(t.Context(), archive, names, allowed, nil); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		for reads, consume := range consumers {
+			if _, err := imagelayer.ReadAll(t.Context(), archive, names, allowed, consume); !errors.Is(err, c.want) {
+				t.Errorf("%s, with a consumer that reads %s: got %v, want %v", name, reads, err, c.want)
+			}
 		}
+	}
+}
+
+func TestAConsumerCannotReadOnPastTheBound(t *testing.T) {
+	const allowed, bufferSize = 8 << 20, 4 << 10
+	archive, names := archiveOf(packed(t, "zstd", make([]byte, 2*allowed)))
+
+	total := 0
+	_, err := imagelayer.ReadAll(t.Context(), archive, names, allowed, func(content io.Reader) {
+		buffer := make([]byte, bufferSize)
+		for range 2 * allowed / bufferSize {
+			n, _ := content.Read(buffer)
+			total += n
+		}
+	})
+	if !errors.Is(err, imagelayer.ErrTooLarge) || total > allowed+bufferSize {
+		t.Errorf("read %d bytes of %d allowed; error: %v", total, allowed, err)
+	}
+}
+
+func TestReadingStopsWithinALayerWhenTheContextEnds(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	archive, names := archiveOf(make([]byte, 1<<20))
+
+	_, err := imagelayer.ReadAll(ctx, archive, names, 1<<20, func(io.Reader) { cancel() })
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
