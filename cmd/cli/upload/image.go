@@ -115,7 +115,7 @@ func (c *imageCheck) visit(h *tar.Header, content io.Reader) {
 	if c.sizes[h.Size] {
 		whole, _ := io.ReadAll(content) // a part of it matches nothing
 		if name := c.localNameOf(at, whole); name != "" {
-			c.add(finding{name: name, text: name + " (as " + at + ")"}, ignorefile.Escape(name))
+			c.add(finding{name: name, text: name + " (as " + at + ")"}, dockerIgnoreLine(name))
 			return
 		}
 		content = bytes.NewReader(whole)
@@ -125,6 +125,15 @@ func (c *imageCheck) visit(h *tar.Header, content io.Reader) {
 	if kind := userfile.OwnSecret(content); kind != "" && !c.rules.Names(name) {
 		c.add(finding{name: name, text: kind + " (" + at + ")"}, "**/"+ignorefile.Escape(path.Base(at)))
 	}
+}
+
+// dockerIgnoreLine returns the line of .dockerignore that leaves out a file of the context.
+func dockerIgnoreLine(name string) string {
+	line := ignorefile.Escape(name)
+	if strings.HasPrefix(line, "#") || strings.HasPrefix(line, "!") { // a comment or an exception otherwise
+		return "/" + line
+	}
+	return line
 }
 
 // localNameOf returns the name of the environment file that an image has at a path, or "". Among files with the same content, it

@@ -49,6 +49,7 @@ func TestABuiltImage(t *testing.T) {
 	}{
 		"a copy":               {tree{".env": password}, tree{"app/.env": password}, "contains .env (as /app/.env)"},
 		"renamed":              {tree{".env.production": password}, tree{"config": password}, "add the line .env.production to"},
+		"an editor's copy":     {tree{"#.env#": password}, tree{"app/#.env#": password}, "add the line /#.env# to"},
 		"in a directory":       {tree{".env": password, "api/.env": password}, tree{"app/api/.env": password}, "add the line api/.env to"},
 		"two files":            {tree{".env": password, "b.env": "B=1"}, tree{".env": password, "b.env": "B=1"}, "add the lines .env and b.env to"},
 		"a link's target":      {tree{".env": "-> local", "local": password}, tree{"app/local": password}, "add the line local to"},
