@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/cmd/cli/upload"
 	"github.com/pacelinehq/paceline/cmd/compose"
 )
 
@@ -82,6 +84,10 @@ func replaceUploads(project *compose.Project, result *compose.Result) (steps []c
 		case u.Path == "":
 			path = "./" + u.Name
 			addStep(u.Source, "create %s with the content for this mount", path)
+		case u.Name == "":
+			for _, name := range privateFilesIn(project, u.Path) {
+				addStep(u.Source, "list %s in the .pacelineignore of %s, or it is UPLOADED", name, path)
+			}
 		}
 		result.SetArtifact(u.ID, path)
 	}
@@ -90,6 +96,19 @@ func replaceUploads(project *compose.Project, result *compose.Result) (steps []c
 		addStep(s.Source, "create the secret: %s", setSecretCommand(s))
 	}
 	return steps
+}
+
+// privateFilesIn returns the names of the env files and secrets in a directory of the project that only the Compose files mark as
+// private.
+func privateFilesIn(project *compose.Project, dir string) (names []string) {
+	for _, file := range project.PrivateFiles() {
+		name, _ := filepath.Rel(filepath.Join(project.Dir, dir), file) // both are absolute
+		_, err := os.Stat(file)
+		if err == nil && filepath.IsLocal(name) && !upload.IsEnvFile(file) {
+			names = append(names, filepath.ToSlash(name))
+		}
+	}
+	return names
 }
 
 const convertedTag = "converted"

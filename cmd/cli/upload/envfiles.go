@@ -23,8 +23,8 @@ var (
 	exampleName = regexp.MustCompile(`(?i)[._-](example|sample|template|dist)$|^\.?(example|sample)\.env$`)
 )
 
-// isEnvFile reports whether a file's name marks it as an environment file. Composer's file with the tokens of registries counts too.
-func isEnvFile(file string) bool {
+// IsEnvFile reports whether a file's name marks it as an environment file. Composer's file with the tokens of registries counts too.
+func IsEnvFile(file string) bool {
 	name := filepath.Base(file)
 	if name == "auth.json" {
 		return exists(filepath.Dir(file), "composer.json")
@@ -76,7 +76,7 @@ func isAmong(files []localFile, info fs.FileInfo) bool {
 
 // envFiles returns the environment files in the folder and in the directories that it enters, and then the source's private files.
 func (f folder) envFiles(ctx context.Context, enters func(dir string) bool) []localFile {
-	return f.describe(append(findFiles(ctx, f.dir, enters, isEnvFile), f.Private...))
+	return f.describe(append(findFiles(ctx, f.dir, enters, IsEnvFile), f.Private...))
 }
 
 // describe returns the regular files among some paths.

@@ -96,7 +96,7 @@ func newImageCheck(ctx context.Context, f folder) *imageCheck {
 // candidates returns the paths of the environment files and of their examples that the build may have seen. Docker does not read
 // .pacelineignore, so the files that it lists count too.
 func (c *imageCheck) candidates(ctx context.Context) []string {
-	matches := func(file string) bool { return isEnvFile(file) || envName.MatchString(filepath.Base(file)) }
+	matches := func(file string) bool { return IsEnvFile(file) || envName.MatchString(filepath.Base(file)) }
 	if c.Context != "" {
 		return findFiles(ctx, c.Context, func(string) bool { return true }, matches)
 	}

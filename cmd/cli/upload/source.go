@@ -96,7 +96,7 @@ func PackMount(ctx context.Context, out *output.Printer, s Source) (pack PackFun
 // checkMountedFile refuses a single file that a directory's upload would leave out or refuse.
 func checkMountedFile(ctx context.Context, s Source, info fs.FileInfo, content []byte) error {
 	f, name := readFolder(s), filepath.Base(s.Path)
-	isEnv := isEnvFile(s.Path) || isEnvFile(resolve(s.Path)) || isAmong(f.envFiles(ctx, noDirectory), info)
+	isEnv := IsEnvFile(s.Path) || IsEnvFile(resolve(s.Path)) || isAmong(f.envFiles(ctx, noDirectory), info)
 
 	kind := userfile.OwnSecret(bytes.NewReader(content))
 	if kind == "" && isEnv {
@@ -150,7 +150,7 @@ func (p *packing) isLeftOut(name string, info fs.FileInfo) bool {
 		return true
 	case p.rules.Names(name), slices.Contains(p.layers, name):
 		return false
-	case isEnvFile(file) && !isOfPackage(name), isAmong(p.local, info):
+	case IsEnvFile(file) && !isOfPackage(name), isAmong(p.local, info):
 		p.leftOut = append(p.leftOut, name)
 		return true
 	}
