@@ -126,3 +126,49 @@ func (f *fleet) nowhere(t *testing.T, c *client.Client, text string) {
 		}
 	}
 }
+
+// TestLogsMaskSecrets has a program print its secret and its token, and reads that at each node.
+func TestLogsMaskSecrets(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f := running(t, 2, "--allow", "/bin/sh")
+	f.wantMaskedLogs("/bin/sh")
+}
+
+func TestLogsOfContainersMaskSecrets(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f, image := containerFleet(t, 1)
+	f.wantMaskedLogs("/usr/bin/bash", "--image", image)
+}
+
+// wantMaskedLogs deploys a shell that prints its secret, which only exec may show.
+func (f *fleet) wantMaskedLogs(shell string, flags ...string) {
+	const password, printing = "open-sesame", `echo "db://u:$PASSWORD@db $PACELINE_TOKEN"`
+	_, err := f.any().PutSecret(f.t.Context(), "password", []byte(password))
+	must(f.t, err)
+	f.cli(append([]string{
+		"deploy", "shop", "--command", shell, "--arg", "-c", "--arg", printing + "; exec /usr/bin/sleep 3600",
+		"--secret", "PASSWORD=password", "--check", "none", "--bake", "0",
+	}, flags...)...)
+
+	const masked = "db://u:***********@db "
+	for _, n := range f.nodes {
+		for _, c := range []struct {
+			args []string
+			want string
+		}{
+			{[]string{"logs", "shop", "--timestamps"}, masked + "****"},
+			{[]string{"run", "shop", "--", shell, "-c", printing}, masked},
+			{[]string{"exec", "shop", "--", shell, "-c", printing}, password},
+		} {
+			eventually(f.t, settleDeadline, c.args[0]+" at "+n.name, func() error {
+				out, _ := paceline(f.t.Context(), append([]string{"--endpoint", n.api()}, c.args...)...)
+				if !strings.Contains(out, c.want) {
+					return fmt.Errorf("got %q, want %q", out, c.want)
+				}
+				return nil
+			})
+		}
+	}
+}

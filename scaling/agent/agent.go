@@ -383,25 +383,6 @@ func (a *Agent) IsGone(ctx context.Context, id string) bool {
 	return err == nil && st.Phase != driver.Running
 }
 
-// Logs reads the log of an instance of this node.
-func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
-	var failure error
-	for _, d := range a.drivers {
-		c, err := d.Logs(ctx, id, q)
-		if err == nil {
-			return c, nil
-		}
-		if fsm.KindOf(err) != fsm.NotFound {
-			failure = err
-		}
-	}
-	if failure != nil {
-		return driver.LogChunk{}, failure
-	}
-	return driver.LogChunk{}, driver.Unknown(id).
-		WithHint("it has not started yet, or it was removed along with its log")
-}
-
 // Heartbeat takes what an instance of this node says about itself: nil that it
 // can serve, or an error that says why not. It returns how long that counts.
 func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.Duration, error) {

@@ -34,18 +34,26 @@ func (a *Agent) saveSecrets(id string, rows []*fsm.Secret) {
 		err = os.WriteFile(filepath.Join(a.cfg.SecretsDir, id), content, 0o600) //archtest:ok a power cut also ends the instance
 	}
 	if err != nil {
-		a.log.Warn("cannot record which secrets an instance gets; its output will be available only as logs", "instance", id, "error", err)
+		a.log.Warn("cannot record which secrets an instance gets; its logs will be masked with their current values", "instance", id, "error", err)
 	}
 }
 
 // secretsOf returns the secret values that an instance was launched with.
-func (a *Agent) secretsOf(ctx context.Context, id string) (values [][]byte, err error) {
+func (a *Agent) secretsOf(ctx context.Context, id string) ([][]byte, error) {
 	rows, err := a.savedSecrets(id)
 	if errors.Is(err, errSecretsUnknown) && hasNoSecrets(a.cfg.Cluster.State(), id) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
+	}
+	return a.openRows(ctx, rows)
+}
+
+// openRows decrypts secrets. A node that cannot decrypt any has given none to an instance.
+func (a *Agent) openRows(ctx context.Context, rows []*fsm.Secret) (values [][]byte, err error) {
+	if a.cfg.Secrets == nil {
+		return nil, nil
 	}
 
 	for _, row := range rows {
@@ -71,8 +79,29 @@ func (a *Agent) savedSecrets(id string) (rows []*fsm.Secret, err error) {
 		return nil, err
 	}
 
-	err = json.Unmarshal(content, &rows)
-	return rows, err
+	if json.Unmarshal(content, &rows) != nil { // a power cut has damaged it
+		return nil, errSecretsUnknown
+	}
+	return rows, nil
+}
+
+// currentSecrets returns the secrets that an instance or a run would get today, as far as a state has them.
+func currentSecrets(s *fsm.State, id string) (rows []*fsm.Secret) {
+	instance, err := s.InstanceOrRun(id)
+	if err != nil {
+		return nil
+	}
+	t, err := s.TemplateAt(instance.Template, instance.Version)
+	if err != nil {
+		return nil
+	}
+
+	for _, use := range t.Secrets {
+		if row, err := s.SecretFor(instance, use.Secret); err == nil {
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 // hasNoSecrets reports whether a state proves that an instance or a run was given no secrets.

@@ -40,6 +40,7 @@ func Command(env *command.Env) *cobra.Command {
 			}
 			return err
 		})
+	cmd.Long = cmd.Short + ".\n\nThe values of an instance's secrets, and API tokens, are shown as *."
 	logs.Flags(env.Out, cmd, &o)
 	access = accessLogFlags(env.Out, cmd)
 	return env.Complete(cmd, command.GroupNames)

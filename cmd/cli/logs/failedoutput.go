@@ -81,7 +81,7 @@ func (o *FailedOutput) Write(w io.Writer, indent string) {
 
 	switch {
 	case o.Withheld != "":
-		say("the output of instance %s is not shown: %s; to read it unmasked: paceline logs %s", id, o.Withheld, id)
+		say("the output of instance %s is not shown: %s; see: paceline logs %s", id, o.Withheld, id)
 	case o.Truncated:
 		say("last output of instance %s on %s (`paceline logs %s --tail 1000` has more):", id, o.instance.Node, id)
 	case len(o.Lines) > 0:

@@ -56,7 +56,7 @@ func (h *Handlers) InstanceRoutes() []*api.Route {
 			Access: api.Viewer, Read: true, Answer: client.CheckHistory{}, Handle: h.listInstanceChecks},
 		{ID: "get-instance-output", Method: http.MethodGet, Path: one + "/output", Tag: tag, Summary: "Read an instance's last lines of output, with secret values masked",
 			Access: api.Operator, Read: true, Answer: client.InstanceOutput{}, Handle: h.instanceOutput},
-		{ID: "get-instance-logs", Method: http.MethodGet, Path: one + "/logs", Tag: tag, Summary: "Read an instance's output",
+		{ID: "get-instance-logs", Method: http.MethodGet, Path: one + "/logs", Tag: tag, Summary: "Read an instance's output, with secret values masked",
 			Access: api.Operator, Stream: true, Produces: "text/plain", Headers: []string{client.HeaderLogOffset, client.HeaderWarning}, Handle: h.instanceLogs,
 			Query: []api.Param{
 				{Name: "tail", Kind: "integer", Most: limits.MaxTail, Doc: "Number of lines from the end: 100 by default, at most 10000."},

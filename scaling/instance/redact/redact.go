@@ -25,6 +25,12 @@ const minLength = 4
 // tokenPattern matches the API tokens of instances and of users, and the secrets of turns.
 var tokenPattern = regexp.MustCompile(`pli_[\w-]{24,}|pl_[a-z0-9-]+_[\w-]{43,}|plturn_[0-9a-f]{32}`)
 
+// unfinishedToken matches the beginning of a token at the end of a text.
+var unfinishedToken = regexp.MustCompile(`\b(pli|pl_[a-z0-9-]+)_[\w-]*$`)
+
+// maxToken exceeds the length of every token.
+const maxToken = 256
+
 // Masker masks some secret values, and all API tokens.
 type Masker struct {
 	// forms are the texts to look for.
@@ -89,6 +95,42 @@ func (m *Masker) Text(text string) string { return render(text, m.find(text)) }
 // have been cut off, so the beginning of a secret at its end is masked as well.
 func (m *Masker) Tail(text string, from int) string {
 	secret := m.find(text)
+	m.markUnfinished(text, secret)
+	return render(text[from:], secret[from:])
+}
+
+// Reach returns how many bytes must precede a part of a text for all its secrets to be found.
+func (m *Masker) Reach() int {
+	reach := maxToken
+	for _, form := range m.forms {
+		reach = max(reach, len(form))
+	}
+	return reach
+}
+
+// Overwrite is [Masker.Tail] with a mask that keeps the length and the line ends: each other byte of
+// a secret becomes "*". If the text's beginning is cut off, the end of a secret there is masked as well.
+func (m *Masker) Overwrite(text string, from int, isCut bool) []byte {
+	secret := m.find(text)
+	m.markUnfinished(text, secret)
+	if isCut {
+		m.markRemainder(text, secret)
+	}
+
+	out := []byte(text[from:])
+	for k, b := range out {
+		if secret[from+k] && b != '\n' && b != '\r' {
+			out[k] = '*'
+		}
+	}
+	return out
+}
+
+// markUnfinished marks the beginning of a secret at the end of a text.
+func (m *Masker) markUnfinished(text string, secret []bool) {
+	token := unfinishedToken.FindString(text[max(0, len(text)-maxToken):])
+	mark(secret[len(text)-len(token):])
+
 	for _, form := range m.forms {
 		for n := min(len(form)-1, len(text)); n >= minLength; n-- {
 			if strings.HasSuffix(text, form[:n]) {
@@ -97,7 +139,18 @@ func (m *Masker) Tail(text string, from int) string {
 			}
 		}
 	}
-	return render(text[from:], secret[from:])
+}
+
+// markRemainder marks the end of a secret at the beginning of a text.
+func (m *Masker) markRemainder(text string, secret []bool) {
+	for _, form := range m.forms {
+		for n := min(len(form)-1, len(text)); n >= minLength; n-- {
+			if strings.HasPrefix(text, form[len(form)-n:]) {
+				mark(secret[:n])
+				break
+			}
+		}
+	}
 }
 
 // find reports for each byte of a text whether it is part of a secret. Marking before replacing

@@ -60,3 +60,42 @@ func TestTailMasksCutSecrets(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestOverwrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		secret, text string
+		from         int
+		isCut        bool
+		want         string
+	}{
+		"whole":             {secret: "hunter2", text: "pw=hunter2;", want: "pw=*******;"},
+		"encoded":           {secret: "p@ss", text: "u:p%40ss@db", want: "u:******@db"},
+		"line ends stay":    {secret: "abcd\r\ne\nf", text: "abcd\r\ne\nf.", want: "****\r\n*\n*."},
+		"begins earlier":    {secret: "hunter2", text: "pw=hunter2;", from: 9, want: "*;"},
+		"unfinished":        {secret: "hunter2", text: "pw=hunt", want: "pw=****"},
+		"remainder":         {secret: "hunter2", text: "ter2;", isCut: true, want: "****;"},
+		"a log's beginning": {secret: "password", text: "word;", want: "word;"},
+		"instance's token":  {text: "a pli_i1_Ab", want: "a *********"},
+		"user's token":      {text: "a pl_ci_Ab", want: "a ********"},
+		"no token":          {text: "a pl_ci_Ab\n", want: "a pl_ci_Ab\n"},
+	} {
+		if got := redact.New([]byte(c.secret)).Overwrite(c.text, c.from, c.isCut); string(got) != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// Whichever way a long value is split into two reads, at most its first three bytes show.
+func TestOverwriteInTwoReads(t *testing.T) {
+	value := "BEGIN" + strings.Repeat("x", 400) + "END"
+	m := redact.New([]byte(value))
+	text := strings.Repeat(".", 1000) + value + "."
+
+	for split := range len(text) {
+		from := max(0, split-m.Reach())
+		shown := string(m.Overwrite(text[:split], 0, false)) + string(m.Overwrite(text[from:], split-from, from > 0))
+		if len(shown) != len(text) || strings.Count(shown, "*") < len(value)-3 || strings.Count(shown, ".") != 1001 {
+			t.Fatalf("split at %d: %s", split, shown)
+		}
+	}
+}
