@@ -41,7 +41,7 @@ func TestUpgradeInPlace(t *testing.T) {
 	s.deploy("db", "command: "+s.files+"/programs/postgres, stop: {signal: INT}, healthCheck: {type: exec, timeout: 30s, grace: 5m, "+
 		"command: [/bin/sh, -c, '"+postgresBin+"/psql -h $PACELINE_ADDRESS -p $PORT -U test -l']}", 1, "internal: {protocol: tcp}")
 	defer s.stopDatabase()
-	s.deploy("web", s.streamTemplate()+", links: [{group: db}]", 3, "hosts: ["+webHost+"], https: {secret: tls}")
+	s.deploy("web", s.streamTemplate()+", links: [{group: db}]", 3, "hosts: ["+webHost+"], https: {secret: tls, allowHttp: true}")
 	s.deploy("sticky", s.streamTemplate(), 1, "hosts: ["+stickyHost+"], stickiness: {strategy: sticky}")
 	instances := s.processIDs()
 
@@ -93,7 +93,7 @@ func TestUpgradeInPlaceFromRelease(t *testing.T) {
 	s.reachesLevel(from.Level)
 
 	setExpiringCertificate(t, s.nodes[0], "tls", webHost)
-	s.deploy("web", s.streamTemplate(), 3, "hosts: ["+webHost+"], https: {secret: tls}")
+	s.deploy("web", s.streamTemplate(), 3, "hosts: ["+webHost+"], https: {secret: tls, allowHttp: true}")
 	s.deploy("sticky", s.streamTemplate(), 1, "hosts: ["+stickyHost+"], stickiness: {strategy: sticky}")
 	instances := s.processIDs()
 	s.awaitServices()

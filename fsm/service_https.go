@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// HTTPS serves a service's hosts on the nodes' HTTPS listeners, and redirects their HTTP listeners there. It requires
-// a secured cluster.
+// HTTPS serves a service's hosts on the nodes' HTTPS listeners, and redirects plain HTTP on every other listener
+// there. It requires a secured cluster.
 type HTTPS struct {
 	// Secret is the name of a secret with a PEM certificate chain and its private key. If omitted, the cluster gets a
 	// certificate for each host through ACME.
 	Secret string `json:"secret,omitempty"`
-	// AllowHTTP serves requests on the HTTP listeners instead of redirecting them.
+	// AllowHTTP serves plain HTTP requests, on every listener, instead of redirecting them.
 	AllowHTTP bool `json:"allowHttp,omitempty"`
 	// HSTS is the max-age of the Strict-Transport-Security header; 0 sends none.
 	HSTS Duration `json:"hsts,omitzero"`

@@ -221,7 +221,12 @@ func (s *httpsSuite) tryCurl() {
 			}
 		}
 
-		_, err := s.handshake(n, "unknown.example.test")
+		status, err := s.shell(fmt.Sprintf("curl -q --silent --noproxy '*' --output /dev/null --write-out '%%{http_code}' -H 'Host: %s' http://%s/", host, n.traffic()))
+		if err != nil || status != "308" {
+			s.t.Errorf("plain HTTP at the shared listener of %s: got %q: %v", n.name, status, err)
+		}
+
+		_, err = s.handshake(n, "unknown.example.test")
 		if err == nil || !strings.Contains(err.Error(), "unrecognized name") {
 			s.t.Errorf("a handshake for an unknown host at %s: %v", n.name, err)
 		}

@@ -151,7 +151,9 @@ func TestTurningInternalClosesPublicTCP(t *testing.T) {
 
 func TestTurningInternalClosesPublicStreams(t *testing.T) {
 	const events = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
-	s := newSite(t, secure("a.test"))
+	web := secure("a.test")
+	web.HTTPS.AllowHTTP = true
+	s := newSite(t, web)
 	s.script("i1", func(c *rawConn) {
 		if strings.Contains(c.head(), "websocket") {
 			c.say(switched)
@@ -165,7 +167,8 @@ func TestTurningInternalClosesPublicStreams(t *testing.T) {
 	tunnel.expect(switched)
 	stream.expect(events)
 
-	s.service("web", secure("a.test", "b.test"))
+	web.Hosts = []string{"a.test", "b.test"}
+	s.service("web", web)
 	tunnel.send("still")
 	tunnel.expect("still")
 

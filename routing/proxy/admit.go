@@ -114,7 +114,7 @@ func (c *party) gate(pl *plan, t *target, w *work) *problem.Response {
 	}
 
 	if t.logins != nil {
-		if t.spec.HasHTTPS() && !t.spec.HTTPS.AllowHTTP && !c.isSecure(req) { // a browser would send the password in the clear
+		if c.needsHTTPS(t, req) { // at the path of a challenge; a browser would send the password in the clear
 			return t.deny(deniedOther, problem.Response{Status: http.StatusForbidden, Code: "forbidden",
 				Message: "the service asks for a password only over HTTPS"})
 		}

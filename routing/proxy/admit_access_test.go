@@ -97,7 +97,7 @@ func TestNoPasswordPromptInTheClear(t *testing.T) {
 	service.BasicAuthSecret = "users"
 	s, _ := newWebsite(t, service)
 
-	s.ask(request("/")).want(t, 403, "*")
+	s.ask(request("/")).want(t, 308, "*")
 	dial(t, s.p.HTTPAddr()).ask(request("/.well-known/acme-challenge/tok")).want(t, 403, "*")
 	s.dialTLS("a.test").ask(request("/")).want(t, 401, "*")
 }

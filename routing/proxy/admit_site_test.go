@@ -131,7 +131,7 @@ func wantFields(t *testing.T, resp *http.Response, want map[string]string) {
 
 func TestCanonicalHost(t *testing.T) {
 	service := secure("a.test", "www.a.test")
-	service.CanonicalHost = "a.test"
+	service.CanonicalHost, service.HTTPS.AllowHTTP = "a.test", true
 	s, _ := newWebsite(t, service, withTrust(true))
 	s.handler("i1", tellsRequest)
 

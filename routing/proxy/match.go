@@ -43,6 +43,10 @@ func (c *party) match(w *work) (*plan, *problem.Response) {
 	if own.Status != 0 {
 		return nil, new(own)
 	}
+	if c.needsHTTPS(w.visit.t, req) && !c.isForOwnACMEClient(req) {
+		p.stats.redirects.Add(1)
+		return nil, new(p.redirect(req))
+	}
 	return pl, nil
 }
 
@@ -106,8 +110,7 @@ func (p *Proxy) shareCertificate(host, other string) bool {
 
 // routeHTTP is route for the HTTP listener.
 func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
-	token, isChallenge := challengeToken(req)
-	if isChallenge && c.p.answerChallenge(req, token, own) {
+	if token, is := challengeToken(req); is && c.p.answerChallenge(req, token, own) {
 		return "", false
 	}
 
@@ -115,19 +118,7 @@ func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem.Response) (
 	if host == nil {
 		return "", false
 	}
-	group, ok = host.Group(req.Path)
-	if !ok {
-		return "", false
-	}
-
-	// An unknown token may be that of the service's own ACME client. A redirect of
-	// what a trusted proxy has received over TLS would be a loop.
-	if isChallenge || pl.targets[group].spec.HTTPS.AllowHTTP || c.isForwardedTLS(req) {
-		return group, true
-	}
-	c.p.stats.redirects.Add(1)
-	*own = c.p.redirect(req)
-	return group, false
+	return host.Group(req.Path)
 }
 
 // isForwardedTLS reports whether a trusted proxy says, in either form, that its client speaks TLS.

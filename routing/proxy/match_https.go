@@ -41,6 +41,21 @@ func (p *Proxy) answerChallenge(req *http1.Request, token []byte, response *prob
 	return ok
 }
 
+// needsHTTPS reports whether a request has come in plain text to a service that does not allow that.
+// A redirect of a request that a trusted proxy has received over TLS would be a loop.
+func (c *party) needsHTTPS(t *target, req *http1.Request) bool {
+	if c.at.kind.isLocal() || !t.spec.HasHTTPS() || t.spec.HTTPS.AllowHTTP {
+		return false
+	}
+	return c.proto != "https" && !c.isForwardedTLS(req)
+}
+
+// isForOwnACMEClient reports whether a request may be a CA's validation for a service's own ACME client.
+func (c *party) isForOwnACMEClient(req *http1.Request) bool {
+	_, isChallenge := challengeToken(req)
+	return isChallenge && c.at.kind == kindHTTP
+}
+
 // redirect returns the response that sends a request to the HTTPS listener. If the client
 // has used the default port, so does the redirect: a balancer or NAT may map the ports.
 func (p *Proxy) redirect(req *http1.Request) problem.Response {

@@ -59,7 +59,6 @@ func TestHTTPSRoutes(t *testing.T) {
 		get("c.test", "/").want(t, 421, "*")
 	})
 	s.awaitCount("misdirected_requests_total", "", 4)
-	s.ask(getAt("a.test", "/shop")).want(t, 200, "ok") // the shared listener, as before
 
 	s.Unconfirmed.Store(true)
 	s.service("any", fsm.Service{PathPrefix: "/x"})
@@ -164,13 +163,60 @@ func TestHTTPListener(t *testing.T) {
 	s.awaitCount("https_redirects_total", "", 12)
 }
 
-func TestNoRedirectLoopBehindATrustedProxy(t *testing.T) {
-	s := newSite(t, secure("a.test"), withTrust(true))
-	s.script("i1", answers(ok))
-	c := dial(t, s.p.HTTPAddr())
-	c.ask(getAt("a.test", "/", "X-Forwarded-Proto: https")).want(t, 200, "ok")
-	c.ask(getAt("a.test", "/", "Forwarded: for=192.0.2.1;proto=https")).want(t, 200, "ok")
-	c.ask(getAt("a.test", "/", "X-Forwarded-Proto: http")).want(t, 308, "*")
+func TestNoPortServesASiteInPlainText(t *testing.T) {
+	for name, c := range map[string]struct {
+		isTrusted, allowHTTP bool
+		field                string
+		status               int
+	}{
+		"plain":                   {field: "Accept: */*", status: 308},
+		"allowed":                 {allowHTTP: true, field: "Accept: */*", status: 200},
+		"untrusted proxy":         {field: "X-Forwarded-Proto: https", status: 308},
+		"trusted proxy":           {isTrusted: true, field: "X-Forwarded-Proto: https", status: 200},
+		"trusted with Forwarded":  {isTrusted: true, field: "Forwarded: for=192.0.2.1;proto=https", status: 200},
+		"trusted, and plain text": {isTrusted: true, field: "X-Forwarded-Proto: http", status: 308},
+	} {
+		t.Run(name, func(t *testing.T) {
+			port, own := tcpPort(t)
+			web := secure("a.test")
+			web.Listeners, web.Stickiness = []fsm.Listener{{}, {Port: port}}, fsm.Stickiness{Strategy: fsm.StickyHash}
+			web.HTTPS.AllowHTTP = c.allowHTTP
+			s := newSite(t, web, withTrust(c.isTrusted))
+			s.script("i1", answers(ok))
+			eventually(t, "the port is open", func() bool { return canDial(own) })
+
+			for _, addr := range []string{s.p.HTTPAddr(), s.addr, own} {
+				r := dial(t, addr).ask(getAt("a.test", "/a?b", c.field))
+				r.want(t, c.status, "*")
+				if c.status == 308 {
+					wantFields(t, r.Response, map[string]string{"Location": "https://a.test/a?b", "Set-Cookie": ""})
+				}
+			}
+		})
+	}
+}
+
+func TestSharedListenerServesASiteOnlyOverTLS(t *testing.T) {
+	for _, rt := range roundTrippers {
+		t.Run(rt.name, func(t *testing.T) {
+			want, opts := 308, []option(nil)
+			if rt.scheme == "https" {
+				want, opts = 200, []option{withTLS(t)}
+			}
+			s := newSite(t, secure("a.test"), opts...)
+			s.script("i1", answers(ok))
+			tr := rt.transport()
+			defer tr.CloseIdleConnections()
+
+			req, err := http.NewRequestWithContext(t.Context(), "GET", rt.scheme+"://"+s.addr+"/.well-known/acme-challenge/tok", nil)
+			must(t, err)
+			req.Host = "a.test"
+			resp, err := tr.RoundTrip(req)
+			must(t, err)
+			defer resp.Body.Close()
+			whole(resp).want(t, want, "*")
+		})
+	}
 }
 
 func TestReadinessWaitsForCertificates(t *testing.T) {
