@@ -32,6 +32,9 @@ x-environment: &environment
   PACELINE_HOLD_FEATURE_LEVEL: "${PACELINE_HOLD_FEATURE_LEVEL:-0}"
   # The image has no C library and no shell, so uploaded programs must be static Linux binaries.
   PACELINE_ALLOW_ARTIFACTS: "true"
+  # Docker's kernel may lack Landlock. Instances can then read the node's keys and each other's
+  # secrets, so remove this line before you run anything that you do not trust.
+  PACELINE_ALLOW_UNCONFINED: "true"
   # For trying Paceline out. These clients are admins without a token: programs
   # on this machine, every container on this file's network (also one that you
   # add), and every instance. Keep the published ports below on loopback, and

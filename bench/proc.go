@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,7 +42,7 @@ func (p *proc) serveProfiles(addr string) {
 // start runs the process; its output goes to the end of the log file.
 func (p *proc) start() error {
 	cmd := exec.Command(p.binary, p.args...)
-	cmd.Env = append(os.Environ(), p.env...)
+	cmd.Env = slices.Concat(os.Environ(), []string{harness.AllowUnconfined}, p.env)
 	// A group of its own keeps the terminal's interrupt from it: we end it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !p.session, Setsid: p.session}
 

@@ -129,7 +129,7 @@ paceline() {
     `+request+`
     kill -INT $!; wait $! ;;
   login)
-    HOME=$HOME/node env paceline agent --data-dir ~/data --advertise 10.0.0.1 --allow-artifacts >../node.log 2>&1 &
+    HOME=$HOME/node env paceline agent --data-dir ~/data --advertise 10.0.0.1 --allow-artifacts --allow-unconfined >../node.log 2>&1 &
     until_ok env paceline health --ready
     PACELINE_DATA_DIR=~/data env paceline token create anna --role admin | grep -o 'pl_[^ ]*' | env paceline "$@" ;;
   *) env paceline "$@" ;;

@@ -317,7 +317,7 @@ func TestAgentsRunNothingFromSource(t *testing.T) {
 	t.Parallel()
 	full(t)
 	alone(t, devTools+`
-paceline agent --data-dir data --bootstrap-expect 1 --open-api --trust-deployers >log 2>&1 &
+paceline agent --data-dir data --bootstrap-expect 1 --open-api --trust-deployers --allow-unconfined >log 2>&1 &
 until_ok paceline health --ready
 paceline template create web --driver dev
 paceline group create web --template web --min 1 --max 1

@@ -18,7 +18,7 @@ func TestExpiringCartsFreeAFullNode(t *testing.T) {
 	must(t, err)
 
 	alone(t, within+fmt.Sprintf("ln -s %q examples\n", examples)+`
-paceline agent --name n1 --data-dir n1 --allow-artifacts --traffic-addr 127.0.0.1:7780 --store-memory 1 2>n1.log &
+paceline agent --name n1 --data-dir n1 --allow-artifacts --allow-unconfined --traffic-addr 127.0.0.1:7780 --store-memory 1 2>n1.log &
 until_ok paceline health --ready
 paceline deploy carts examples/carts/carts.py --shard-key path:2 --turns --env IDLE_SECONDS=10
 put() { curl -s -o /dev/null -w '%{http_code}' "http://127.0.0.1:7780/carts/$1" --json "$2"; }

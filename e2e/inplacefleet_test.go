@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 var unitFile = flag.String("unit", "", "run the nodes of TestUpgradeInPlace as copies of this systemd unit; only for a machine that is thrown away")
@@ -115,7 +116,8 @@ func (s *installation) start(n *node) {
 	}
 
 	n.dir = "/var/lib/paceline/" + n.name
-	unit := fmt.Sprintf("%s\n[Service]\nExecStart=\nExecStart=%s %s\n", s.read(*unitFile), n.binary, strings.Join(n.args(), " "))
+	unit := fmt.Sprintf("%s\n[Service]\nEnvironment=%s\nExecStart=\nExecStart=%s %s\n",
+		s.read(*unitFile), harness.AllowUnconfined, n.binary, strings.Join(n.args(), " "))
 	must(s.t, os.WriteFile("/etc/systemd/system/paceline-"+n.name+".service", []byte(unit), 0o644))
 	s.systemctl(n, "start")
 	must(s.t, n.connect())

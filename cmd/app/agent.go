@@ -29,7 +29,7 @@ var agentFlagGroups = []command.FlagGroup{
 		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
 	}},
 	{Title: "Security", Flags: []string{"cluster-key-file", "token-file", "api-cert", "api-key", "open-api", "allow-host", "insecure"}},
-	{Title: "Instance", Flags: []string{"cpu", "memory", "trust-deployers", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-tasks", "instance-address", "instance-ports", "portable-driver"}},
+	{Title: "Instance", Flags: []string{"cpu", "memory", "trust-deployers", "allow", "allow-artifacts", "allow-env", "allow-unconfined", "instance-user", "instance-tasks", "instance-address", "instance-ports", "portable-driver"}},
 	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root", "docker-max-limit"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
 	{Title: "Node Pool", Flags: []string{"pool-command", "pool-download-url"}},
@@ -63,10 +63,10 @@ The files of --api-cert, --api-key, --traffic-cert and --traffic-key are reloade
 they change. SIGHUP reloads them at once, and the token file too.`,
 		Example: `  # three nodes on one machine; the CLI connects to the first by default
   for i in 7700 7800 7900; do
-    paceline agent --name n$i --data-dir data/n$i --port-base $i \
+    paceline agent --name n$i --data-dir data/n$i --port-base $i --allow-unconfined \
       --bootstrap-expect 3 --join 127.0.0.1:7702,127.0.0.1:7802,127.0.0.1:7902 &
   done
-  paceline agent --advertise auto --http-addr :80 --https-addr :443
+  paceline agent --data-dir /var/lib/paceline --advertise auto --http-addr :80 --https-addr :443
   paceline agent --config /var/lib/paceline/agent.yaml`,
 		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

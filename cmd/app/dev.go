@@ -329,9 +329,10 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version, Manual: manual,
-			PortableDriver: o.portable,
-			BackupDir:      o.backupDir,
-			Pools:          config.Pools{Command: string(o.machines)},
+			AllowUnconfined: true,
+			PortableDriver:  o.portable,
+			BackupDir:       o.backupDir,
+			Pools:           config.Pools{Command: string(o.machines)},
 		}
 		cfg.StoreMemoryMiB = max(1, memlimit.Detect().StoreLimit()>>20/int64(o.nodes)) // the nodes share one process
 		if o.docker {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/pacelinehq/paceline/monitoring/conditions"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 	"github.com/pacelinehq/paceline/volumes"
@@ -8,9 +9,10 @@ import (
 
 // The process driver has these abilities only on Linux.
 var (
-	_ volumes.Pauser   = (*process.Driver)(nil)
-	_ volumes.Confiner = (*process.Driver)(nil)
-	_ driver.PortOwner = (*process.Driver)(nil)
-	_ exposer          = (*process.Driver)(nil)
-	_ userReporter     = (*process.Driver)(nil)
+	_ volumes.Pauser    = (*process.Driver)(nil)
+	_ volumes.Confiner  = (*process.Driver)(nil)
+	_ driver.PortOwner  = (*process.Driver)(nil)
+	_ conditions.Pinger = (*process.Driver)(nil)
+	_ exposer           = (*process.Driver)(nil)
+	_ userReporter      = (*process.Driver)(nil)
 )

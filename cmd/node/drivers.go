@@ -32,12 +32,16 @@ func (n *Node) newDrivers() error {
 	if err := errors.Join(n.addDockerDriver(), n.drivers.addWebhook(n.cfg.Webhook, n.cluster.State)); err != nil {
 		return err
 	}
+
+	n.row.Drivers = []string{} // the API never has null here
 	for _, d := range n.drivers {
-		if d.Name() == process.Name && n.cfg.ExposesDockerSocket() {
+		switch {
+		case d.Name() == process.Name && n.cfg.ExposesDockerSocket():
 			n.log.Warn("process driver disabled, because the instance user can open the Docker socket; " + config.DockerSocketRemedy)
-			continue
+		case d.Name() == process.Name && isUnusedAndRefusing(d): // it has logged why
+		default:
+			n.row.Drivers = append(n.row.Drivers, d.Name())
 		}
-		n.row.Drivers = append(n.row.Drivers, d.Name())
 	}
 
 	hasOwnRules := func(d driver.Driver) bool { return d.Name() == process.Name || d.Name() == fsm.DriverDocker }
@@ -45,8 +49,28 @@ func (n *Node) newDrivers() error {
 		n.row.Allows = n.cfg.Allows()
 	}
 
-	n.components.add(n.drivers.component())
+	n.components.add(n.drivers.component(n.row.Drivers))
 	return nil
+}
+
+// isUnusedAndRefusing reports whether the process driver refuses new instances and has no running one. A node
+// that is only for containers or keys then has no problem. A driver with running instances must stay
+// listed, or every-node groups would stop them; its check reports the refusal.
+func isUnusedAndRefusing(d driver.Driver) bool {
+	ctx := context.Background() // neither call waits
+	pinger, canRefuse := d.(conditions.Pinger)
+	if !canRefuse || pinger.Ping(ctx) == nil {
+		return false
+	}
+
+	instances, err := d.List(ctx)
+	isRunning := func(st driver.Status) bool { return st.Phase == driver.Running }
+	return err == nil && !slices.ContainsFunc(instances, isRunning)
+}
+
+// named returns the drivers that have one of some names.
+func (ds drivers) named(names []string) drivers {
+	return slices.DeleteFunc(slices.Clone(ds), func(d driver.Driver) bool { return !slices.Contains(names, d.Name()) })
 }
 
 func (n *Node) newProcessDriver() (driver.Driver, error) {
@@ -64,7 +88,7 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 	}
 	cfg := process.Config{
 		Dir: filepath.Join(n.cfg.DataDir, instancesDir), Private: []string{n.cfg.DataDir}, AlsoPrivate: n.cfg.BackupDir,
-		Hidden: n.cfg.HiddenPaths(), ReadOnly: n.cfg.ReadOnlyPaths(),
+		Hidden: n.cfg.HiddenPaths(), ReadOnly: n.cfg.ReadOnlyPaths(), RequireConfinement: !n.cfg.AllowUnconfined,
 		Allow: n.cfg.Allow, AllowEnv: n.cfg.Allows().Environment, UID: uid, GID: gid, Tasks: n.cfg.InstanceTasks, Host: n.cfg.InstanceHost(),
 		Unpacked: filepath.Join(n.cfg.DataDir, unpackedDir), Volumes: n.env.volumesDir(n.cfg.DataDir), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: api, Logger: n.log,
 	}
@@ -81,15 +105,18 @@ type userReporter interface {
 	OtherUsers() (current map[string]int, next int)
 }
 
-// component checks the drivers' engines, and reports the instances that have another user.
-func (ds drivers) component() component {
+// component checks the drivers that the node lists, and reports the instances that have another user.
+func (ds drivers) component(listed []string) component {
 	users := map[string]diagnosis.UserChange{} // it does not change: only instances that were adopted at the start can have another user
 	c := component{name: "drivers", report: func(r *diagnosis.Report) { r.Users = users }}
 
-	for _, d := range ds {
+	for _, d := range ds.named(listed) {
 		if pinger, ok := d.(conditions.Pinger); ok {
 			c.checks = append(c.checks, conditions.Driver(pinger))
 		}
+	}
+
+	for _, d := range ds {
 		if reporter, ok := d.(userReporter); ok {
 			current, next := reporter.OtherUsers()
 			for id, uid := range current {

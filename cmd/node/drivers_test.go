@@ -68,7 +68,7 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 		"both required":                   {Webhook: config.Webhook{URL: "https://10.0.0.1"}},
 		"chmod 600":                       {Webhook: config.Webhook{URL: "https://10.0.0.1", KeyFile: open}},
 	} {
-		cfg.Name, cfg.DataDir = "n1", t.TempDir()
+		cfg.Name, cfg.DataDir, cfg.AllowUnconfined = "n1", t.TempDir(), true
 		if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("got %v, want %q", err, says)
 		}
@@ -76,7 +76,7 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 }
 
 func TestRunningContainersNeedTheirDriver(t *testing.T) {
-	cfg := config.Config{Name: "n1", DataDir: t.TempDir()}
+	cfg := config.Config{Name: "n1", DataDir: t.TempDir(), AllowUnconfined: true}
 	dir := filepath.Join(cfg.DataDir, "containers")
 	record, err := json.Marshal(driver.Status{ID: "a", Phase: driver.Running})
 	must(t, errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), record, 0o600)))

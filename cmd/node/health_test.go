@@ -260,7 +260,7 @@ func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, APIAddr: "127.0.0.1:0", TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", BootstrapExpect: 1, Join: []string{gossip},
-		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: instances,
+		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: instances, AllowUnconfined: true,
 	}
 	n, err := node.New(cfg.WithDefaults(), env)
 	must(t, err)

@@ -18,12 +18,12 @@ import (
 type statusView struct {
 	cfg        *config.Config
 	cluster    *cluster.Cluster
-	drivers    drivers
+	drivers    drivers // only those that the node lists
 	conditions func() []fsm.NodeCondition
 }
 
 func (n *Node) statusView() statusView {
-	return statusView{cfg: &n.cfg, cluster: n.cluster, drivers: n.drivers, conditions: n.conditions}
+	return statusView{cfg: &n.cfg, cluster: n.cluster, drivers: n.drivers.named(n.row.Drivers), conditions: n.conditions}
 }
 
 // status describes the cluster in the API's words.
@@ -101,7 +101,7 @@ func (v statusView) exposedKeys() (doors []string) {
 	c := v.cfg
 	for _, each := range v.drivers {
 		d, can := each.(exposer)
-		if !can || !c.AllowsArtifacts() || c.ExposesDockerSocket() { // in the last case the node starts no processes
+		if !can || !c.AllowsArtifacts() {
 			continue
 		}
 		if d.Exposes(c.DataDir) {

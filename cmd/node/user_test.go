@@ -16,7 +16,7 @@ func TestAnotherUserNeedsRoot(t *testing.T) {
 		t.Skip("root may")
 	}
 	cfg := config.Config{
-		Name: "n1", DataDir: t.TempDir(), InstanceUser: "12345",
+		Name: "n1", DataDir: t.TempDir(), InstanceUser: "12345", AllowUnconfined: true,
 		APIAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off",
 	}
 	want := "does not run as root"

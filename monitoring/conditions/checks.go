@@ -61,10 +61,10 @@ func Shortage(cause func() error) Check {
 	}
 }
 
-// Pinger is a driver that depends on another program, such as the Docker engine.
+// Pinger is a driver that depends on something else, such as the Docker engine or the kernel's sandbox.
 type Pinger interface {
 	Name() string
-	// Ping returns an error if that program does not work. It has its own timeout.
+	// Ping returns an error if that does not work. It has its own timeout.
 	Ping(ctx context.Context) error
 }
 

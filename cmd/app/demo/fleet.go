@@ -163,7 +163,7 @@ func (a *agent) start() error {
 		"--redis-addr", a.redis, "--redis-cluster-addr", "off",
 		"--bootstrap-expect", fmt.Sprint(nodeCount), "--join", a.joins,
 		"--instance-ports", a.instancePorts, "--keys-port", fmt.Sprint(a.keysPort),
-		"--evaluation-interval", "1s", "--log-format", "text", "--open-api", "--allow-artifacts"}
+		"--evaluation-interval", "1s", "--log-format", "text", "--open-api", "--allow-artifacts", "--allow-unconfined"}
 	return a.run(a.binary, append(args, a.flags...)...)
 }
 

@@ -238,7 +238,7 @@ func buildPlatform(ctx context.Context, c *client.Client, i Item) (string, error
 		return "", err
 	case len(platforms) == 0:
 		return "", exit.Usagef("cannot build %s for the nodes, because none of them runs uploaded programs", i.Names[0]).
-			WithHint("they need the process driver and --allow-artifacts; for nodes that join later, set build.platform, such as linux/amd64")
+			WithHint("they need --allow-artifacts, and the process driver (a node without it logs the reason); for nodes that join later, set build.platform, such as linux/amd64")
 	case len(platforms) > 1:
 		return "", exit.Usagef("cannot build %s for the nodes, because their platforms differ: %s", i.Names[0], strings.Join(platforms, ", ")).
 			WithHint("choose one as build.platform, in " + i.Origin.PlaceOf(fleetfile.BuildField))

@@ -94,6 +94,7 @@ type Config struct {
 	TrustDeployers  bool
 	InstanceUser    string
 	InstanceTasks   int
+	AllowUnconfined bool
 	PortableDriver  bool
 	CPU             float64
 	MemoryMiB       int64

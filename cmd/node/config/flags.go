@@ -80,6 +80,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")
 	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user to run instances as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, otherwise the node's user)")
 	f.IntVar(&c.InstanceTasks, "instance-tasks", c.InstanceTasks, "most processes and threads of one instance of the process driver (default: 4096)")
+	f.BoolVar(&c.AllowUnconfined, "allow-unconfined", c.AllowUnconfined, "start processes even if Landlock cannot isolate them, which needs Linux 5.19 and a --data-dir such as /var/lib/paceline; they can then read each other's secrets")
 	f.BoolVar(&c.PortableDriver, "portable-driver", c.PortableDriver, PortableDriverUsage)
 	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances, such as 2 or 1500m (default: all)")
 	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB or with a unit, such as 4Gi (default: all)")

@@ -8,16 +8,16 @@ import (
 
 func TestPortableDriverIsNoFallback(t *testing.T) {
 	for _, c := range []struct {
-		goos, peers string
-		flag, want  bool
+		goos                   string
+		unconfined, flag, want bool
 	}{
-		{goos: "linux", peers: "127.0.0.1:7701"},
-		{goos: "linux", peers: "127.0.0.1:7701", flag: true, want: true},
-		{goos: "darwin", peers: "127.0.0.1:7701", want: true},
-		{goos: "darwin", peers: "0.0.0.0:7701"},
-		{goos: "darwin", peers: "0.0.0.0:7701", flag: true, want: true},
+		{goos: "linux", unconfined: true},
+		{goos: "linux", flag: true, want: true},
+		{goos: "darwin"},
+		{goos: "darwin", unconfined: true, want: true},
+		{goos: "darwin", flag: true, want: true},
 	} {
-		cfg := config.Config{PeerAddr: c.peers, PortableDriver: c.flag}
+		cfg := config.Config{AllowUnconfined: c.unconfined, PortableDriver: c.flag}
 		if got := cfg.UsesPortableDriver(c.goos); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}

@@ -108,11 +108,16 @@ eventually sql 'TABLE orders'
 owners_before=$(owners)
 containers=$(running)
 
-step "status warns only if Landlock is missing"
+step "without Landlock, processes need a flag, and status warns"
 paceline group delete cart --wait=5m
 warns() { { paceline status || true; } | grep 'Landlock is not enforced'; }
 warns && false
 printf '[Service]\nSystemCallFilter=~landlock_create_ruleset\n' >$drop_ins/old-kernel.conf
+systemctl daemon-reload
+systemctl restart paceline
+refuses() { journalctl -u paceline -o cat | grep 'starts no processes without --allow-unconfined'; }
+eventually refuses
+echo Environment=PACELINE_ALLOW_UNCONFINED=true >>$drop_ins/old-kernel.conf
 systemctl daemon-reload
 systemctl restart paceline
 eventually warns

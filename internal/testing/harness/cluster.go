@@ -51,13 +51,17 @@ func (c *Cluster) Log(name string) string { return filepath.Join(c.Dir, name+".l
 // noPressureWarnings keeps the load of other tests out of a cluster's status. A test of these warnings passes the flag.
 const noPressureWarnings = "PACELINE_PRESSURE_AFTER=0"
 
+// AllowUnconfined lets a node start processes although its data is in a temporary directory, which Landlock cannot protect.
+// It is a variable, because older releases refuse an unknown flag.
+const AllowUnconfined = "PACELINE_ALLOW_UNCONFINED=true"
+
 // Start runs a program until the cluster is closed. Without an environment of its own, it gets [Environment].
 func (c *Cluster) Start(name string, cmd *exec.Cmd) *Process {
 	c.tb.Helper()
 	if cmd.Env == nil {
 		cmd.Env = Environment()
 	}
-	cmd.Env = slices.Concat(cmd.Env, c.Outside.Environment(), []string{noPressureWarnings})
+	cmd.Env = slices.Concat(cmd.Env, c.Outside.Environment(), []string{noPressureWarnings, AllowUnconfined})
 
 	p, err := Start(cmd, c.Log(name))
 	must(c.tb, err)

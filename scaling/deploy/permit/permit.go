@@ -94,7 +94,8 @@ func driverFlags(driver string) string {
 	case fsm.DriverWebhook:
 		return "--webhook-url"
 	case "process":
-		return "root as the user, and an --instance-user that cannot open Docker's socket (" + RootDropIn + ")"
+		return "Linux 5.19 and a --data-dir such as /var/lib/paceline, or with --allow-unconfined; " +
+			"beside Docker, also with root as the user, and an --instance-user that cannot open Docker's socket (" + RootDropIn + ")"
 	}
 	return "a program that has this driver"
 }

@@ -85,7 +85,8 @@ func TestTheRemedyForAMissingDriverNamesTheDropIn(t *testing.T) {
 	for has, wanted := range map[string]string{"docker": "process", "process": "docker"} {
 		node := &fsm.Node{Drivers: []string{has}, Allows: &fsm.NodeAllows{}}
 		r, _ := permit.Refuses(node, &fsm.Template{Driver: wanted})
-		if !strings.Contains(r.Flags, "root.conf") {
+		namesIsolation := strings.Contains(r.Flags, "--allow-unconfined")
+		if !strings.Contains(r.Flags, "root.conf") || namesIsolation != (wanted == "process") {
 			t.Errorf("for the %s driver: %q", wanted, r.Flags)
 		}
 	}

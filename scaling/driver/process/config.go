@@ -56,6 +56,8 @@ type Config struct {
 	// Hidden lists more files and directories that instances cannot open, and ReadOnly files that they cannot change,
 	// whatever Allow says. Both need Private. See "Sandbox" in DESIGN.md for /etc and world-writable directories.
 	Hidden, ReadOnly []string
+	// RequireConfinement refuses new instances if Private cannot be hidden from them.
+	RequireConfinement bool
 
 	// Unpacked is the directory beside Dir through which instances reach their artifacts.
 	Unpacked string

@@ -19,6 +19,7 @@ type Driver struct {
 	homes   string  // where instances have their working directories
 	secrets string  // and their secrets
 	base    sandbox // see [Driver.sandbox]
+	refusal error   // see [Driver.Ping]
 	table   procTable
 	logs    *instancelog.Supervisor
 }
@@ -76,6 +77,9 @@ func (c Config) dirMode() os.FileMode {
 func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
 	return d.start(ctx, s, d.launch)
 }
+
+// Ping returns the error with which the driver refuses all new instances, or nil. See [Config.RequireConfinement].
+func (d *Driver) Ping(context.Context) error { return d.refusal }
 
 // Remove implements [driver.Driver].
 func (d *Driver) Remove(_ context.Context, id string) error { return d.remove(id, d.hasSurvivors) }

@@ -21,6 +21,9 @@ import (
 
 // launch starts the process of a new instance, or leaves nothing behind.
 func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
+	if d.refusal != nil {
+		return d.refusal
+	}
 	if err := d.checkLoaders(s); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 // what Linux tells about processes.
 func New(Config) (driver.Driver, error) {
 	return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "requires Linux, but this node runs %s", runtime.GOOS).
-		WithHint("for development, keep the node on 127.0.0.1, or accept instances without isolation with --portable-driver")
+		WithHint("for development, accept instances without isolation with --portable-driver")
 }
 
 // CanRunAs says that instances cannot have another user here.

@@ -48,7 +48,11 @@ func (c Config) privateDirs() (dirs []string, why error) {
 // openSandbox sets up the sandbox, and logs what it leaves open and what it costs.
 func (d *Driver) openSandbox() {
 	private, why := d.cfg.privateDirs()
-	if why != nil {
+	if why != nil && d.cfg.RequireConfinement {
+		// The flag comes first, because a node's condition keeps only the beginning of a long message.
+		d.refusal = fsm.Errorf(fsm.Unavailable, "", "", "the node starts no processes without --allow-unconfined, because it cannot isolate them: %v", why)
+		d.log.Warn(d.refusal.Error())
+	} else if why != nil {
 		d.log.Info("instances that run as the same user can read each other's files and environment", "reason", why)
 	}
 	if len(private) == 0 {

@@ -37,6 +37,9 @@ func (d *Driver) Confines() bool { return len(d.base.private) > 0 }
 
 // Prefetch implements [driver.Prefetcher]. A process needs nothing fetched, so it only checks.
 func (d *Driver) Prefetch(_ context.Context, s driver.Spec) error {
+	if d.refusal != nil {
+		return d.refusal
+	}
 	if at := d.cfg.user().barrier(d.cfg.Dir, unix.X_OK); at != "" {
 		return errOutOfReach(d.cfg.user(), at)
 	}

@@ -62,6 +62,7 @@ boot() {
 		plug_in $$ "$slot"
 		internal=127.0.0.1
 	fi
+	export PACELINE_ALLOW_UNCONFINED=true # the machines are for trials, and their data is usually in a shared directory
 	run_agent --config "$machine/agent.yaml" --data-dir "$machine/data" \
 		--bind "$subnet.$slot" --advertise "$subnet.$slot" --internal-addr "$internal"
 }
