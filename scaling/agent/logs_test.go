@@ -39,6 +39,18 @@ func TestLogsAreMaskedFromEveryOffset(t *testing.T) {
 	})
 }
 
+func TestLogsWithoutSecretsMaskTokens(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchAndWait("i1")
+		token := w.environment("i1")["PACELINE_TOKEN"]
+		w.driver.Say("i1", "token "+token)
+		w.wantLog(driver.LogQuery{}, "token "+stars(token)+"\n")
+
+		must(t, os.RemoveAll(filepath.Join(w.secretsDir, "i1")))
+		w.wantLog(driver.LogQuery{}, "token "+stars(token)+"\n")
+	})
+}
+
 func TestLogsMaskWhatRotationLeavesOfASecret(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.giveSecret("hunter2")

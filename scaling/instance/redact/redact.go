@@ -25,8 +25,8 @@ const minLength = 4
 // tokenPattern matches the API tokens of instances and of users, and the secrets of turns.
 var tokenPattern = regexp.MustCompile(`pli_[\w-]{24,}|pl_[a-z0-9-]+_[\w-]{43,}|plturn_[0-9a-f]{32}`)
 
-// unfinishedToken matches the beginning of a token at the end of a text.
-var unfinishedToken = regexp.MustCompile(`\b(pli|pl_[a-z0-9-]+)_[\w-]*$`)
+// unfinishedToken matches the beginning of a token, or of a turn's secret, at the end of a text.
+var unfinishedToken = regexp.MustCompile(`\b(pli|plturn|pl_[a-z0-9-]+)_[\w-]*$`)
 
 // maxToken exceeds the length of every token.
 const maxToken = 256

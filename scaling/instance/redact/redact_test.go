@@ -77,6 +77,7 @@ func TestOverwrite(t *testing.T) {
 		"a log's beginning": {secret: "password", text: "word;", want: "word;"},
 		"instance's token":  {text: "a pli_i1_Ab", want: "a *********"},
 		"user's token":      {text: "a pl_ci_Ab", want: "a ********"},
+		"turn's secret":     {text: "a plturn_0f", want: "a *********"},
 		"no token":          {text: "a pl_ci_Ab\n", want: "a pl_ci_Ab\n"},
 	} {
 		if got := redact.New([]byte(c.secret)).Overwrite(c.text, c.from, c.isCut); string(got) != c.want {
