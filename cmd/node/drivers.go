@@ -33,12 +33,16 @@ func (n *Node) newDrivers() error {
 		return err
 	}
 
+	if err := n.checkRelaunch(); err != nil {
+		return err
+	}
+
 	n.row.Drivers = []string{} // the API never has null here
 	for _, d := range n.drivers {
 		switch {
 		case d.Name() == process.Name && n.cfg.ExposesDockerSocket():
 			n.log.Warn("process driver disabled, because the instance user can open the Docker socket; " + config.DockerSocketRemedy)
-		case d.Name() == process.Name && isUnusedAndRefusing(d): // it has logged why
+		case isUnusedAndRefusing(d): // it has logged why
 		default:
 			n.row.Drivers = append(n.row.Drivers, d.Name())
 		}
@@ -57,13 +61,11 @@ func (n *Node) newDrivers() error {
 // that is only for containers or keys then has no problem. A driver with running instances must stay
 // listed, or every-node groups would stop them; its check reports the refusal.
 func isUnusedAndRefusing(d driver.Driver) bool {
-	ctx := context.Background() // neither call waits
-	pinger, canRefuse := d.(conditions.Pinger)
-	if !canRefuse || pinger.Ping(ctx) == nil {
+	if refusalOf(d) == nil {
 		return false
 	}
 
-	instances, err := d.List(ctx)
+	instances, err := d.List(context.Background())
 	isRunning := func(st driver.Status) bool { return st.Phase == driver.Running }
 	return err == nil && !slices.ContainsFunc(instances, isRunning)
 }

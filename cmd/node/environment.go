@@ -91,6 +91,8 @@ type Environment struct {
 
 	// diskRestartDelay is what the earlier nodes of this process have learnt about its disk.
 	diskRestartDelay time.Duration
+	// isReturning is set if the node replaces an earlier one of this process, after a failed upgrade in place.
+	isReturning bool
 }
 
 // Cluster is what the loops and the agent need of the cluster.

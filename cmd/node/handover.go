@@ -276,7 +276,7 @@ func (n *Node) Yield(relay Relay, keys keyservice.Relay) error {
 // Successor returns a node for this process that takes the place of one that has yielded.
 func (n *Node) Successor(t Takeover) (*Node, error) {
 	env := n.env
-	env.Takeover = &t
+	env.Takeover, env.isReturning = &t, true
 	return New(n.cfg, env)
 }
 

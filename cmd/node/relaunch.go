@@ -1,0 +1,77 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cmd/node/config"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
+)
+
+// checkRelaunch refuses an upgrade of a node with active instances that it could not launch again. It must precede
+// the registration, with which a restarted node gives up its instances with durable keys. The upgrade then stops
+// at the first node, which can still return to its previous version.
+func (n *Node) checkRelaunch() error {
+	if !n.isBeingUpgraded() {
+		return nil
+	}
+
+	for _, d := range n.drivers {
+		obstacle := n.launchObstacle(d)
+		if obstacle == "" {
+			continue
+		}
+
+		instances, err := d.List(context.Background())
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(instances, mayBeActive) {
+			// The remedy is no hint, because the predecessor of an upgrade in place adds its own.
+			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has instances that this version could not launch again: %s", obstacle)
+		}
+	}
+	return nil
+}
+
+// isBeingUpgraded reports whether the node succeeds another process, or its cluster is still at the previous release's level.
+func (n *Node) isBeingUpgraded() bool {
+	if n.env.isReturning || !n.env.isOnMachine() {
+		return false
+	}
+
+	level := cluster.LevelOf(config.RaftDir(n.cfg.DataDir))
+	return n.env.Takeover != nil || (level != 0 && level < fsm.LevelDefaults)
+}
+
+// launchObstacle returns why a driver launches no instances, with the flag that allows them, or "". Each reason is one case.
+func (n *Node) launchObstacle(d driver.Driver) string {
+	isProcess, refusal := d.Name() == process.Name, refusalOf(d)
+
+	switch {
+	case isProcess && n.cfg.ExposesDockerSocket(): // the previous release launches none either
+		return ""
+	case refusal != nil:
+		return refusal.Error() + "; fix that, or set PACELINE_ALLOW_UNCONFINED=true and restart the node"
+	}
+	return ""
+}
+
+// refusalOf returns the error with which the process driver refuses all new instances. It is nil for other drivers.
+func refusalOf(d driver.Driver) error {
+	pinger, canRefuse := d.(conditions.Pinger)
+	if !canRefuse || d.Name() != process.Name {
+		return nil
+	}
+	return pinger.Ping(context.Background()) // it does not wait
+}
+
+// mayBeActive reports whether the cluster may count an instance as running: it runs, or no node has
+// seen it end, as after a reboot. The state cannot tell yet, because the log is applied later.
+func mayBeActive(st driver.Status) bool {
+	return st.Phase == driver.Running || (st.Exit != nil && !st.Exit.Known)
+}
