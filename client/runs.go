@@ -48,6 +48,10 @@ func (c *Client) RunLogs(ctx context.Context, r *fsm.Run, offset int64, opts ...
 	return c.InstanceLogs(ctx, r.Instance, LogOptions{}, append([]Option{query("offset", strconv.FormatInt(offset, 10))}, opts...)...)
 }
 
+// Unmasked makes [Client.RunLogs] return the exact output, with any secrets. The caller must have started
+// the run with [Client.StartRun].
+func Unmasked() Option { return header(HeaderUnmasked, "true") }
+
 // StopRun tells a run to end.
 func (c *Client) StopRun(ctx context.Context, group string, id int, opts ...Option) (*fsm.Run, error) {
 	return c.exchange[fsm.Run](ctx, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), "stop"), nil, opts)

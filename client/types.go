@@ -32,6 +32,9 @@ const (
 	// HeaderLogOffset is where to go on reading a log; of one that is followed, the
 	// place of its first byte.
 	HeaderLogOffset = "Paceline-Log-Offset"
+	// HeaderUnmasked, if "true", asks for the exact output of a run that the caller has started. It is
+	// not a query parameter, because nodes that do not mask refuse unknown ones.
+	HeaderUnmasked = "Paceline-Unmasked"
 	// HeaderRecoveryKey opens the secrets of a snapshot that is restored.
 	HeaderRecoveryKey = "Paceline-Recovery-Key"
 	// HeaderExpiresAt is when the data of a session ends, as RFC 3339.

@@ -142,7 +142,7 @@ func TestLogsOfContainersMaskSecrets(t *testing.T) {
 	f.wantMaskedLogs("/usr/bin/bash", "--image", image)
 }
 
-// wantMaskedLogs deploys a shell that prints its secret, which only exec may show.
+// wantMaskedLogs deploys a shell that prints its secret, which only exec and run may show.
 func (f *fleet) wantMaskedLogs(shell string, flags ...string) {
 	const password, printing = "open-sesame", `echo "db://u:$PASSWORD@db $PACELINE_TOKEN"`
 	_, err := f.any().PutSecret(f.t.Context(), "password", []byte(password))
@@ -159,7 +159,8 @@ func (f *fleet) wantMaskedLogs(shell string, flags ...string) {
 			want string
 		}{
 			{[]string{"logs", "shop", "--timestamps"}, masked + "****"},
-			{[]string{"run", "shop", "--", shell, "-c", printing}, masked},
+			{[]string{"run", "shop", "--", shell, "-c", printing}, password},
+			{[]string{"runs", "logs", "shop", "1"}, masked},
 			{[]string{"exec", "shop", "--", shell, "-c", printing}, password},
 		} {
 			eventually(f.t, settleDeadline, c.args[0]+" at "+n.name, func() error {

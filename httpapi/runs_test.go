@@ -1,11 +1,15 @@
 package httpapi_test
 
 import (
+	"context"
 	"net/http"
+	"strconv"
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
 )
 
 const runBody = `{"command":["/bin/true"]}`
@@ -41,4 +45,42 @@ func TestARunTakesTheRightToTheTemplate(t *testing.T) {
 		fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "R", Node: "n1"})
 	problem(t, a.do("POST", "/v1/groups/shop/runs", runBody, shop), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("GET", "/v1/instances/R/logs", "", shop), http.StatusForbidden, fsm.Forbidden)
+}
+
+// maskReporter is a log whose text says whether it was read unmasked.
+type maskReporter struct{}
+
+func (maskReporter) Logs(_ context.Context, _ string, q httpapi.LogQuery) (httpapi.LogChunk, error) {
+	return httpapi.LogChunk{Data: []byte(strconv.FormatBool(q.Unmasked))}, nil
+}
+
+func TestOnlyItsCreatorReadsARunUnmasked(t *testing.T) {
+	const asks, silent, bearer = client.HeaderUnmasked + ": true", "Accept: */*", "Authorization: Bearer "
+	a := newAPI(t, func(c *httpapi.Config) { c.Logs, c.TokenFile = maskReporter{}, tokenFile(t, goodTokens) })
+	want[fsm.Run](t, a.do("POST", "/v1/groups/web/runs", runBody, bearer+deployerToken), http.StatusAccepted)
+	a.cluster.Must(fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "R", Node: "n1"})
+	instance := a.cluster.State().Instances.Keys("")[0]
+
+	for name, c := range map[string]struct {
+		id, token, header   string
+		isRefused, unmasked bool
+	}{
+		"its creator asks":           {id: "R", token: deployerToken, header: asks, unmasked: true},
+		"its creator does not ask":   {id: "R", token: deployerToken, header: silent},
+		"its creator's CLI":          {id: "R", token: deployerToken, header: atLevel(fsm.LevelDefaults)},
+		"its creator's older CLI":    {id: "R", token: deployerToken, header: atLevel(fsm.LevelProducts), unmasked: true},
+		"an operator's older CLI":    {id: "R", token: operatorToken, header: atLevel(fsm.LevelProducts)},
+		"an operator asks":           {id: "R", token: operatorToken, header: asks, isRefused: true},
+		"an admin asks":              {id: "R", token: adminToken, header: asks, isRefused: true},
+		"an instance instead of run": {id: instance, token: deployerToken, header: asks, isRefused: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := a.do("GET", "/v1/instances/"+c.id+"/logs", "", bearer+c.token, c.header)
+			if c.isRefused {
+				problem(t, w, http.StatusForbidden, fsm.Forbidden)
+			} else if got := w.Body.String(); got != strconv.FormatBool(c.unmasked) {
+				t.Errorf("unmasked: %s", got)
+			}
+		})
+	}
 }

@@ -12,7 +12,7 @@ import (
 // Logs reads the log of an instance or a run of this node, with its secrets masked. The mask keeps
 // the length, because clients compute their offsets from the number of bytes.
 func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
-	chunk, err := a.readLog(ctx, id, q)
+	chunk, err := a.UnmaskedLogs(ctx, id, q)
 	if err != nil || len(chunk.Data) == 0 {
 		return chunk, err
 	}
@@ -54,7 +54,7 @@ func (a *Agent) readBefore(ctx context.Context, id string, offset int64, n int) 
 	}
 
 	from := max(0, offset-int64(n))
-	chunk, err := a.readLog(ctx, id, driver.LogQuery{Offset: from, Limit: int(offset - from)})
+	chunk, err := a.UnmaskedLogs(ctx, id, driver.LogQuery{Offset: from, Limit: int(offset - from)})
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +66,8 @@ func (a *Agent) readBefore(ctx context.Context, id string, offset int64, n int) 
 	return chunk.Data[:length], nil
 }
 
-// readLog reads a log as the instance has written it.
-func (a *Agent) readLog(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
+// UnmaskedLogs reads a log as the instance has written it.
+func (a *Agent) UnmaskedLogs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
 	var failure error
 	for _, d := range a.drivers {
 		c, err := d.Logs(ctx, id, q)

@@ -45,7 +45,7 @@ func NewOutput(log []byte, secrets ...[]byte) Output {
 
 // Output returns the last lines of an instance or a run of this node.
 func (a *Agent) Output(ctx context.Context, id string) (Output, error) {
-	chunk, err := a.readLog(ctx, id, driver.LogQuery{Offset: -1, Limit: OutputWindow})
+	chunk, err := a.UnmaskedLogs(ctx, id, driver.LogQuery{Offset: -1, Limit: OutputWindow})
 	if err != nil {
 		return Output{}, err
 	}

@@ -66,6 +66,9 @@ type RunReader struct {
 	Out    *output.Printer
 	Client *client.Client
 	Run    *fsm.Run
+	// Unmasked asks for the exact output, which may be data such as a dump. See [client.Unmasked].
+	Unmasked bool
+
 	offset int64
 	// printedWait is the last reason for waiting that was printed.
 	printedWait string
@@ -120,8 +123,13 @@ func (f *RunReader) Read(ctx context.Context, follow bool) error {
 
 // copy writes the output that is new.
 func (f *RunReader) copy(ctx context.Context, out io.Writer) error {
+	opts := []client.Option{client.Once()}
+	if f.Unmasked {
+		opts = append(opts, client.Unmasked())
+	}
+
 	for f.Run.Instance != "" {
-		log, err := f.Client.RunLogs(ctx, f.Run, f.offset, client.Once())
+		log, err := f.Client.RunLogs(ctx, f.Run, f.offset, opts...)
 		if err != nil {
 			return err
 		}

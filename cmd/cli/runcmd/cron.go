@@ -205,6 +205,7 @@ func cronRun(env *command.Env) *cobra.Command {
 			return runToEnd(ctx, env.Out, &logs.RunReader{Out: env.Out, Client: c, Run: r})
 		})
 	cmd.Long = cmd.Short + `, print its output, and exit with its status, as "paceline run" does.
+The output shows * in place of secrets and tokens.
 
 It works while the cron is paused, and does not change the schedule. It is refused while another run of the cron
 is running, unless the cron allows overlap. A success ends the cron's problem in "paceline status".`

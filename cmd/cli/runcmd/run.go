@@ -95,14 +95,14 @@ func Command(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return runToEnd(ctx, env.Out, &logs.RunReader{Out: env.Out, Client: c, Run: r})
+			return runToEnd(ctx, env.Out, &logs.RunReader{Out: env.Out, Client: c, Run: r, Unmasked: true})
 		})
 	cmd.Long = `Run a command once on one node, print its output, and exit with its status.
 
 COMMAND is a path inside the group's artifact or image, or an absolute path that the nodes allow. It runs without
 a shell and is never retried. Ctrl-C stops the command; a second Ctrl-C exits without waiting.
 The exit code is 125 if the command could not start or its outcome is unknown.
-The output shows * in place of secrets and tokens, so use -i to transfer data.
+The output is exact, whereas "paceline runs logs" shows * in place of secrets and tokens.
 
 With -i the command gets standard input, and with -it a terminal. It then keeps no log, and is killed when this
 program is interrupted or the connection is lost. See also "paceline exec" and "paceline runs".`

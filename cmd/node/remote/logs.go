@@ -21,11 +21,14 @@ const (
 type logsRequest struct {
 	Instance string           `json:"instance"`
 	Query    httpapi.LogQuery `json:"query"`
+	// Masked is omitted by nodes of 0.8.0, whose clients may be saving a run's output as a dump.
+	Masked bool `json:"masked,omitempty"`
 }
 
 // LogReader reads the logs of this node's instances.
 type LogReader interface {
 	Logs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error)
+	UnmaskedLogs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error)
 }
 
 // Logs reads the log of an instance on the node that runs it.
@@ -47,6 +50,7 @@ func NewLogs(node string, c Cluster, agent LogReader) *Logs {
 // Serve responds with the logs of this node's instances.
 func (l *Logs) Serve() {
 	callLogs.Serve(l.cluster, func(ctx context.Context, req logsRequest) (httpapi.LogChunk, error) {
+		req.Query.Unmasked = !req.Masked
 		return l.localLogs(ctx, req.Instance, req.Query)
 	})
 }
@@ -63,7 +67,7 @@ func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 	}
 
 	q.Wait = 0 // a call that waited would keep its place; followers ask again
-	chunk, err = l.ask(ctx, i.Node, logsRequest{Instance: instance, Query: q})
+	chunk, err = l.ask(ctx, i.Node, logsRequest{Instance: instance, Query: q, Masked: !q.Unmasked})
 	if fsm.KindOf(err) == fsm.NotFound { // it never started, or its log is gone
 		return chunk, err
 	}
@@ -98,11 +102,16 @@ func (l *Logs) runningAt(node string) chan struct{} {
 
 // localLogs reads the log of an instance of this node, and waits up to q.Wait for output.
 func (l *Logs) localLogs(ctx context.Context, instance string, q httpapi.LogQuery) (httpapi.LogChunk, error) {
+	read := l.agent.Logs
+	if q.Unmasked {
+		read = l.agent.UnmaskedLogs
+	}
+
 	deadline := time.Now().Add(q.Wait)
 	for {
 		// The instance's state is read before its log, so that Ended is never set while output remains.
 		i, _ := l.cluster.State().InstanceOrRun(instance)
-		c, err := l.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail, Since: q.Since, Timestamps: q.Timestamps})
+		c, err := read(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail, Since: q.Since, Timestamps: q.Timestamps})
 		if err != nil {
 			return httpapi.LogChunk{}, err
 		}

@@ -14,6 +14,7 @@ import (
 
 // slowLogs is an agent whose instances print nothing. It reads a log once proceed is closed.
 type slowLogs struct {
+	remote.LogReader
 	reads   atomic.Int64
 	proceed chan struct{}
 }
@@ -58,4 +59,30 @@ func TestLogFollowersLeaveRoomForOtherCalls(t *testing.T) {
 		}
 		<-time.After(time.Minute) // of the bubble, so that such calls end
 	})
+}
+
+// secretLogs is an agent whose instances have printed a secret.
+type secretLogs struct{}
+
+func (secretLogs) Logs(context.Context, string, driver.LogQuery) (driver.LogChunk, error) {
+	return driver.LogChunk{Data: []byte("*******")}, nil
+}
+
+func (secretLogs) UnmaskedLogs(context.Context, string, driver.LogQuery) (driver.LogChunk, error) {
+	return driver.LogChunk{Data: []byte("hunter2")}, nil
+}
+
+func TestLogsAreMaskedAtEveryNodeUnlessAsked(t *testing.T) {
+	c := direct{newWire()}
+	own := remote.NewLogs("n2", c, secretLogs{})
+	own.Serve()
+
+	for node, logs := range map[string]*remote.Logs{"n1": remote.NewLogs("n1", c, nil), "n2": own} {
+		for unmasked, want := range map[bool]string{false: "*******", true: "hunter2"} {
+			chunk, err := logs.Logs(t.Context(), "web-1", httpapi.LogQuery{Unmasked: unmasked})
+			if err != nil || string(chunk.Data) != want {
+				t.Errorf("at %s: got %q, want %q: %v", node, chunk.Data, want, err)
+			}
+		}
+	}
 }

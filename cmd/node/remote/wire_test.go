@@ -103,6 +103,10 @@ func (local) Logs(context.Context, string, driver.LogQuery) (driver.LogChunk, er
 	return driver.LogChunk{Data: []byte("hi"), Next: 2}, nil
 }
 
+func (l local) UnmaskedLogs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
+	return l.Logs(ctx, id, q)
+}
+
 // newWire returns a cluster with one unhealthy instance, web-1. Its node is n2, which serves every call.
 func newWire() *wire {
 	c := fsmtest.New()
@@ -197,7 +201,7 @@ func TestWireFormat(t *testing.T) {
 		`image-keep {"content":"c","pin":"built:1@sha256:1"} -> null`,
 		`image-login {"image":"shop:1","login":{"name":"login","version":0,"key":"k","sealed":"eA==","updatedAt":"0001-01-01T00:00:00Z","revision":0}} -> shop:1@sha256:0`,
 		`image-lookup "built:1" -> {"content":"c","pin":"built:1@sha256:1"}`,
-		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":0}} -> {"Data":"aGk=","Next":2,"Ended":false}`,
+		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":0},"masked":true} -> {"Data":"aGk=","Next":2,"Ended":false}`,
 		`output web-1 -> {"lines":["masked"]}`,
 		`own-port 7700 -> "its API"`,
 		`ports [7700] -> {"7700":{"own":"its API","problem":"in use","host":"192.0.2.2"}}`,

@@ -28,3 +28,10 @@ func (c *Call) CanReview() (bool, error) {
 	level, err := clientLevel(c.gin.Request.Header)
 	return level == 0 || level >= fsm.LevelDefaults, err
 }
+
+// ExpectsUnmaskedRuns reports whether the client predates masked logs. Its "run" cannot ask for the exact
+// output, and would save a masked dump without notice.
+func (c *Call) ExpectsUnmaskedRuns() bool {
+	level, _ := clientLevel(c.gin.Request.Header) // a malformed header gives 0
+	return level != 0 && level < fsm.LevelDefaults
+}

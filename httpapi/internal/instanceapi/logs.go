@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -19,7 +20,8 @@ const logTimeLayout = "2006-01-02T15:04:05.000Z"
 // instanceLogs sends the log in chunks: one, all since a time, or for as long
 // as the instance and the client live.
 func (h *Handlers) instanceLogs(c *api.Call) error {
-	i, err := c.Cluster().State().InstanceOrRun(c.Param("instance"))
+	s := c.Cluster().State()
+	i, err := s.InstanceOrRun(c.Param("instance"))
 	if err != nil {
 		return err
 	}
@@ -27,6 +29,10 @@ func (h *Handlers) instanceLogs(c *api.Call) error {
 	q := LogQuery{Tail: c.Query.Number("tail", limits.DefaultTail), Offset: -1, Since: c.Query.Since(), Timestamps: c.Query.Flag("timestamps")}
 	if q.Tail > limits.MaxTail {
 		return api.InvalidField("query", "", "tail", "must be at most "+strconv.Itoa(limits.MaxTail))
+	}
+
+	if q.Unmasked, err = isUnmasked(c, s.RunByInstance(i.ID)); err != nil {
+		return err
 	}
 
 	allSince := !q.Since.IsZero() && c.Query.Get("tail") == ""
@@ -43,6 +49,21 @@ func (h *Handlers) instanceLogs(c *api.Call) error {
 		return h.wholeLog(c, i.ID, q)
 	}
 	return h.logOnce(c, i.ID, q)
+}
+
+// isUnmasked reports whether a request gets the exact output of a run, which is nil for an instance. A request
+// that asks for it without the right is refused, because a mask would corrupt a dump without notice.
+func isUnmasked(c *api.Call, r *fsm.Run) (bool, error) {
+	// Only [fsm.StartRun] checks the same rights as a console, in which the caller could print the secrets.
+	isOwn := r != nil && !r.First && r.Cron == "" && r.Actor == c.Caller.Label()
+	isAllowed := isOwn && c.HasRole(api.Deployer) && c.Reaches(fsm.KindTemplate, r.Release.Template)
+	asks := c.Request().Header.Get(client.HeaderUnmasked) == "true"
+
+	if asks && !isAllowed {
+		return false, fsm.Errorf(fsm.Forbidden, "instance", c.Param("instance"), "shows unmasked output only to the token that has started it as a one-off run").
+			WithHint("omit the header %s", client.HeaderUnmasked)
+	}
+	return isAllowed && (asks || c.ExpectsUnmaskedRuns()), nil
 }
 
 // setLogHeaders sets the headers of a response that begins with a chunk.
@@ -194,6 +215,8 @@ type LogQuery struct {
 	Since time.Time `json:",omitzero"`
 	// Timestamps asks for [Times].
 	Timestamps bool `json:",omitempty"`
+	// Unmasked asks for the exact output, with any secrets. Calls between nodes have their own field for it.
+	Unmasked bool `json:"-"`
 }
 
 // LogChunk is a part of an instance's log.
