@@ -80,6 +80,16 @@ func (sc *secrets) SealSecret(ctx context.Context, name string, value []byte) (f
 	return fsm.PutSecret{Secret: name, Key: v.Newest, Sealed: peer.Secret(v.Data[v.Newest]).SealData("secret "+name, value)}, nil
 }
 
+// DigestSecret returns a keyed hash of a secret's name and value, which may be stored in the log. All nodes return the same
+// one until the cluster key is renewed.
+func (sc *secrets) DigestSecret(ctx context.Context, name string, value []byte) (string, error) {
+	v, _, err := sc.vault(ctx)
+	if err != nil {
+		return "", err
+	}
+	return peer.Secret(v.Data[v.Newest]).DigestData(append([]byte(name+"\x00"), value...)), nil
+}
+
 // OpenSecret returns the value of a secret. It needs no quorum for one that this node's state has.
 func (sc *secrets) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error) {
 	if !sc.Closed() {

@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -32,6 +33,10 @@ type unsealed struct{ httpapi.Secrets }
 
 func (unsealed) SealSecret(_ context.Context, name string, value []byte) (fsm.PutSecret, error) {
 	return fsm.PutSecret{Secret: name, Sealed: slices.Clone(value)}, nil
+}
+
+func (unsealed) DigestSecret(_ context.Context, name string, value []byte) (string, error) {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(name+"\x00"+string(value)))), nil
 }
 
 func (unsealed) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }

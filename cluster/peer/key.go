@@ -5,6 +5,7 @@ import (
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"crypto/hkdf"
+	"crypto/hmac"
 	"crypto/hpke"
 	"crypto/rand"
 	"crypto/sha256"
@@ -91,6 +92,13 @@ func (s Secret) SealData(use string, data []byte) []byte {
 	nonce := make([]byte, chacha20poly1305.NonceSizeX, chacha20poly1305.NonceSizeX+len(data)+chacha20poly1305.Overhead)
 	rand.Read(nonce)
 	return s.dataCipher(use).Seal(nonce, nonce, data, nil)
+}
+
+// DigestData returns a keyed hash of data. Without the secret, nobody can test a guess of the data against it.
+func (s Secret) DigestData(data []byte) string {
+	mac := hmac.New(sha256.New, s.derive("digests"))
+	mac.Write(data)
+	return hex.EncodeToString(mac.Sum(nil))
 }
 
 // OpenData decrypts data.

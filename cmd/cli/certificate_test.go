@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -23,6 +24,10 @@ type unsealed struct{ httpapi.Secrets }
 
 func (unsealed) SealSecret(_ context.Context, name string, value []byte) (fsm.PutSecret, error) {
 	return fsm.PutSecret{Secret: name, Sealed: value}, nil
+}
+
+func (unsealed) DigestSecret(_ context.Context, name string, value []byte) (string, error) {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(name+"\x00"+string(value)))), nil
 }
 
 func (unsealed) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }

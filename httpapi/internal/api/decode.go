@@ -91,6 +91,10 @@ func setFingerprint(c *Call, body []byte) {
 	c.Ctx = fsm.WithFingerprint(c.Ctx, xxh3.HashSeed(body, xxh3.HashString(head)))
 }
 
+// ReplaceFingerprint makes a digest stand for the body in the request's fingerprint. A body with a secret needs that: the
+// fingerprint is in the log and in snapshots, and has no key, so a password could be guessed from it.
+func (c *Call) ReplaceFingerprint(digest string) { setFingerprint(c, []byte(digest)) }
+
 func tooLarge(n, most int64) error {
 	return fsm.Errorf(fsm.TooLarge, "body", "", "is at least %d bytes long; at most %d are allowed", n, most)
 }

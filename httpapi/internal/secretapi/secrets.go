@@ -18,6 +18,8 @@ import (
 type Secrets interface {
 	SealSecret(ctx context.Context, name string, value []byte) (fsm.PutSecret, error)
 	OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
+	// DigestSecret returns a keyed hash of a name and a value.
+	DigestSecret(ctx context.Context, name string, value []byte) (string, error)
 	// NewRecoveryKey returns a key that opens the secrets of later snapshots.
 	NewRecoveryKey(ctx context.Context, replace bool) (string, error)
 }
@@ -97,6 +99,9 @@ func (h *Handlers) putSecret(c *api.Call) error {
 	if err != nil {
 		return err
 	}
+	if err := h.hideBody(c, value); err != nil {
+		return err
+	}
 	w, err := api.Propose(c.Ctx, c.Cluster(), cmd, secrets, name)
 	if err != nil {
 		return err
@@ -104,6 +109,17 @@ func (h *Handlers) putSecret(c *api.Call) error {
 
 	c.Warning = deploy.SecretSessionsWarning(s, name)
 	return replySecret(c, w)
+}
+
+// hideBody keeps an unkeyed hash of a request's body out of the log.
+func (h *Handlers) hideBody(c *api.Call, body []byte) error {
+	digest, err := h.deps.Secrets.DigestSecret(c.Ctx, c.Route.ID+" request", body)
+	if err != nil {
+		return err
+	}
+
+	c.ReplaceFingerprint(digest)
+	return nil
 }
 
 func secrets(s *fsm.State) *fsm.Table[fsm.Secret] { return &s.Secrets }
