@@ -38,6 +38,10 @@ type ApplyRequest struct {
 	// Secrets are the names of secrets that the client will create before it applies. A plan assumes that they exist;
 	// an apply ignores this field.
 	Secrets []string `json:"secrets,omitempty"`
+	// SecretValues are the values of secrets by name, in base64. Those that are new or differ from the cluster's are part of the
+	// plan, and are stored with the items. A deployer can set the secrets that only its own templates use. A value that the
+	// token cannot set is not compared.
+	SecretValues map[string][]byte `json:"secretValues,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
 	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.

@@ -11,7 +11,7 @@ var ownNamespaces = []string{KindKeyspace, "secret", "security group", "project"
 // CheckReach returns an error unless a token's role counts for a resource. The zero Ref stands for the whole cluster,
 // and a nil token for the cluster itself. It is the one place that decides this: a token with patterns reaches the
 // names that they match, except a copy from a backup, which has another group's data under a name of an admin's choice.
-// The keyspaces of durable keys count by the name of their group.
+// The keyspaces of durable keys count by the name of their group, and a variable secret only through its template.
 func (s *State) CheckReach(t *Token, r Ref) error {
 	name := r.Name
 	if r.Kind == KindPolicy || r.Kind == KindCron {
@@ -24,6 +24,9 @@ func (s *State) CheckReach(t *Token, r Ref) error {
 	switch {
 	case t == nil || len(t.Groups) == 0:
 		return nil
+	case r.Kind == KindSecret && isVariableSecretName(name) && s.Level() >= LevelDefaults:
+		return Errorf(Forbidden, r.Kind, r.Name, "belongs to a template, and token %s can use it only there", t.Name).
+			WithHint("use a token without --groups, or a secret with another name")
 	case !t.Covers(name):
 		return ErrNotCovered(t, r.Kind, r.Name)
 	case s.IsCopy(name) && !slices.Contains(ownNamespaces, r.Kind):

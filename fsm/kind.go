@@ -24,6 +24,9 @@ const (
 	KindACME = "acme"
 )
 
+// KindSecret appears in plans, although no file describes a secret.
+const KindSecret = "secret"
+
 // kinds is the table of all kinds of resources (ADR 67), in the order in which they need each other.
 // Plans are hashed in this order, so a new kind goes to the end.
 var kinds = []*kind{

@@ -24,6 +24,9 @@ type ApplyDescriptions struct {
 	// ACME has the settings that users set, without the key.
 	ACME *ACMESettings `json:"acme,omitempty"`
 
+	// Secrets are stored before everything else; from [LevelDefaults] on.
+	Secrets []AppliedSecret `json:"secrets,omitempty"`
+
 	// Reshards begin after the writes of their keyspaces, which must be among Keyspaces.
 	Reshards []BeginReshard `json:"reshards,omitempty"`
 	Delete   []Ref          `json:"delete,omitempty"`
@@ -41,6 +44,10 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if err := c.checkKeepsAddresses(tx.State); err != nil {
+		return nil, err
+	}
+	secrets, err := c.storeSecrets(tx)
+	if err != nil {
 		return nil, err
 	}
 	a := applier{tx: tx, reshards: c.Reshards, scaled: map[string]bool{}, resized: map[string]bool{}}
@@ -90,6 +97,7 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 	for _, r := range tx.runAgainOnEmptyVolumes(mark) {
 		plan.explainRerun(tx.State, r)
 	}
+	plan.Items = slices.Insert(plan.Items, 0, secrets...)
 	return plan, plan.seal(tx.State, c.Plan)
 }
 

@@ -35,7 +35,7 @@ var secretTable = tableSpec[Secret]{
 }
 
 var secretKind = declare(kindSpec[Secret]{
-	name: "secret", path: "/v1/secrets/{secret}", role: RoleAdmin,
+	name: KindSecret, path: "/v1/secrets/{secret}", role: RoleAdmin,
 	table:    &secretTable,
 	rows:     func(s *State) *Table[Secret] { return &s.Secrets },
 	commands: []commandEntry{entry[PutSecret](), entry[DeleteSecret]()},
@@ -100,7 +100,7 @@ func (tx *Tx) secretsExist(t *Template) error {
 	}
 
 	for _, name := range t.secretNames() {
-		if err := tx.mayTouch("secret", name); err != nil {
+		if err := tx.checkReachesSecret(tx.caller, t, name); err != nil {
 			return err
 		}
 		if !tx.Secrets.Has(name) {

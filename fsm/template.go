@@ -383,7 +383,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	return tx.put(&tx.State.Templates, &t), nil
 }
 
-// DeleteTemplate removes a template that no group uses.
+// DeleteTemplate removes a template that no group uses, with the secrets that belong to it.
 type DeleteTemplate struct {
 	Template   string  `json:"template"`
 	IfRevision *uint64 `json:"ifRevision,omitempty"`
@@ -410,8 +410,10 @@ func (c DeleteTemplate) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunsNowhere(c.Template); err != nil {
 		return nil, err
 	}
+	secrets := tx.ownSecrets(t)
 	tx.del(&tx.State.Templates, c.Template)
 	tx.delPrefix(&tx.State.TemplateVersions, c.Template+"/")
+	tx.deleteUnusedSecrets(secrets)
 	return t, nil
 }
 

@@ -83,7 +83,7 @@ func newTopics(cfg Config, core *api.Server, startIndex uint64) *topics {
 	})
 	t.files = fileapi.New(fileapi.Deps{
 		Kinds: t.kinds, CheckBatchFits: t.keyspaces.CheckBatchFits, InspectPlannedImages: t.templates.InspectPlannedImages,
-		DeclaredVolumes: t.templates.DeclaredVolumes,
+		DeclaredVolumes: t.templates.DeclaredVolumes, AddSecretValues: t.secrets.AddValues,
 	})
 	t.instances = instanceapi.New(instanceapi.Deps{
 		Status: cfg.Status, Evidence: evidenceOf(cfg), Audit: auditOf(cfg), AllowEnv: cfg.AllowEnv, WriteTimeout: cfg.WriteTimeout,

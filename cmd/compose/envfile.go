@@ -145,6 +145,12 @@ func (r *reader) addEnvFiles(s *types.ServiceConfig) error {
 		}
 	}
 
+	for name, value := range variables {
+		if own[name] == nil {
+			r.project.supplied[name+"="+value] = true
+		}
+	}
+
 	s.Environment = variables.ToMappingWithEquals()
 	maps.Copy(s.Environment, own)
 	return nil

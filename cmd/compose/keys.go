@@ -171,7 +171,7 @@ func definitionRules() []Rule {
 		{"configs.*.file configs.*.content configs.*.environment", Honoured, "uploaded, and versioned with the template"},
 		{"configs.*.name", NoEffect, "a config is a part of the template"},
 		{"configs.*.external configs.*.template_driver", Refused, "give it a file or content"},
-		{"secrets.*.file secrets.*.environment", Honoured, "the secret `PROJECT-NAME`, which `apply` creates but never overwrites"},
+		{"secrets.*.file secrets.*.environment", Honoured, "the secret `PROJECT-NAME`, which `apply` creates, or changes after a review"},
 		{"secrets.*.external secrets.*.external.name secrets.*.name", Honoured, "a secret of the cluster, from `paceline secret set`"},
 		{"secrets.*.driver secrets.*.driver_opts secrets.*.template_driver", Refused, "give it a file, or make it external and use `paceline secret set`"},
 		{"volumes.*.labels networks.*.labels configs.*.labels secrets.*.labels", NoEffect, "only containers have labels"},

@@ -50,6 +50,8 @@ type Project struct {
 	unset     []string // variables that were interpolated as ""
 	// fallbacks are the texts that were interpolated without one of their variables, also by its default.
 	fallbacks map[string]bool
+	// supplied are the texts that have the value of a variable in them, and the NAME=VALUE pairs of the services' env files.
+	supplied map[string]bool
 	// literals are the texts of the files that have no variable.
 	literals []string
 	// formerName is the name that release 0.5.0 gave the project, if it read other env files.
@@ -88,7 +90,7 @@ func load(ctx context.Context, o Options) (*Project, error) {
 		return nil, errReading(first.File, err)
 	}
 
-	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}, fallbacks: map[string]bool{}}
+	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}, fallbacks: map[string]bool{}, supplied: map[string]bool{}}
 	r := &reader{project: p, shownDir: filepath.Dir(first.File), variables: p.variables, visited: map[visit]bool{}}
 	defer p.listen()()
 
@@ -165,15 +167,19 @@ func (r *reader) loadModel(ctx context.Context, details types.ConfigDetails, o O
 	return err
 }
 
-// substitute is the library's interpolation, and records the fallbacks.
+// substitute is the library's interpolation, and records where its results come from.
 func (p *Project) substitute(text string, lookup template.Mapping) (string, error) {
-	isComplete := true
+	isComplete, hasValue := true, false
 	result, err := template.Substitute(text, func(name string) (string, bool) {
 		value, isSet := lookup(name)
 		isComplete = isComplete && isSet
+		hasValue = hasValue || value != ""
 		return value, isSet
 	})
 
+	if hasValue {
+		p.supplied[result] = true
+	}
 	if !isComplete {
 		p.fallbacks[result] = true
 	}

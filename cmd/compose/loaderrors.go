@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -108,16 +107,6 @@ func pathIn(text string) (path []string) {
 		path = append(path, m[1])
 	}
 	return path
-}
-
-// minPassword is the length from which a value is looked for in other text. Shorter ones are there by chance.
-const minPassword = 6
-
-// passwordNames returns the variables for interpolation that seem to hold a password.
-func (p *Project) passwordNames() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.variables)), func(name string) bool {
-		return len(p.variables[name]) < minPassword || !isPassword(name, p.variables[name])
-	})
 }
 
 // libraryLog guards the process's logger, through which alone the library reports variables that are not set.

@@ -60,7 +60,9 @@ func (t *translation) addService(s *service) {
 	t.addDurableKeys(s)
 
 	template, group := fsm.Template{}, fsm.Group{Desired: s.group.MinSize}
-	t.add(fsm.KindTemplate, name, t.at(s), fieldsOf(s.template).merge(written.object("template")), &template)
+	templateFields := fieldsOf(s.template).merge(written.object("template"))
+	t.movePasswords(s, templateFields)
+	t.add(fsm.KindTemplate, name, t.at(s), templateFields, &template)
 	t.add(fsm.KindGroup, name, t.at(s), fieldsOf(s.group).merge(written.object("group")), &group)
 	s.template, s.group = template, group // reviews judge what is applied
 

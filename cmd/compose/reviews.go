@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -82,11 +80,15 @@ func (t *translation) reviewEmptyRules(s *service, old *fsm.Service) {
 	}
 }
 
+// reviewPasswords judges the variables that the cluster has in plain text. The node compares those that are secrets.
 func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
 	lacksFile := slices.ContainsFunc(s.EnvFiles, func(file types.EnvFile) bool { return t.paths[file.Path].kind == pathAbsent })
 	for _, name := range slices.Sorted(maps.Keys(old.Environment)) {
 		before := old.Environment[name]
 		after, isSet := s.template.Environment[name]
+		if password, isMoved := s.passwords[name]; isMoved {
+			after, isSet = password, true
+		}
 		_, isDeclared := s.Environment[name]
 
 		isFallback := t.fallbacks[after] || t.fallbacks[name+"="+after] || len(t.unset) > 0 || (!isSet && (isDeclared || lacksFile))
@@ -106,19 +108,6 @@ func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
 	if before := command(old); before != command(&s.template) && (isPassword(before, before) || len(t.unset) > 0 || slices.ContainsFunc(s.template.Args, isFallback)) {
 		t.review("the command of group %s would change, and may hold a password; check that this is the cluster's .env", s.group.Name)
 	}
-}
-
-// The patterns are compiled at their first use, because a node needs neither.
-var (
-	passwordName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW|SALT|CREDENTIAL`)
-	})
-	passwordURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`://[^/\s]*:[^/\s]+@`) })
-)
-
-// isPassword reports whether a variable seems to hold a password, by its name or as a part of a URL.
-func isPassword(name, value string) bool {
-	return passwordName().MatchString(name) || passwordURL().MatchString(value)
 }
 
 func (t *translation) reviewImage(s *service, old *fsm.Template) {

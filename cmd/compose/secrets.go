@@ -17,6 +17,8 @@ type Secret struct {
 	Path string
 	// Variable has the Value if there is no file. It need not be set.
 	Variable, Value string
+	// Service is set if the Variable is one of a service's environment, and the secret belongs to its template.
+	Service string
 }
 
 func (t *translation) mountSecrets(s *service) {

@@ -23,6 +23,8 @@ type Facts struct {
 	Volumes map[string][]string
 	// IsRestricted is true if the token is not an admin's.
 	IsRestricted bool
+	// KeepsPlainPasswords is true if the cluster cannot store secrets in an apply.
+	KeepsPlainPasswords bool
 	// RootlessNode is one of the nodes with Docker that let no container run as root; empty if none is known.
 	RootlessNode string
 	// Pull resolves tags again, instead of keeping the digests that the cluster has.
@@ -71,6 +73,8 @@ type service struct {
 	isTask   bool
 	template fsm.Template
 	group    fsm.Group
+	// passwords are the variables that have become secrets, with their values.
+	passwords map[string]string
 }
 
 // translation is one call of [Translate].

@@ -394,7 +394,7 @@ func TestALaterApply(t *testing.T) {
 		{"a task stays one", web(`command: work`, "    x-paceline: {once: true}"), web(`command: work`), want{fields: is("group/shop-web maxSize", "0")}},
 		{"a server stays one", web(`command: work`), web(`command: work`, `    restart: "no"`), want{fields: is("group/shop-web maxSize", "1")}},
 		{"the same public port", web(`ports: ["81:80"]`), web(`ports: ["81:80"]`, "    command: new"), want{}},
-		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
+		{"a default in the place of a plain password", web(`environment: {DB_PASSWORD: real}`), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
 		{"a user without .env", web(`user: "${UID}:${GID}"`).with(".env", "UID=7\nGID=7"), web(`user: "${UID}:${GID}"`), want{review: "the user of group"}},
 		{"a path without .env", site(`pathPrefix: "${P}"`).with(".env", "P=/shop"), site(`pathPrefix: "${P}"`), want{review: "would lose its service.pathPrefix"}},

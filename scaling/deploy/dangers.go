@@ -82,7 +82,7 @@ func Dangers(i fsm.PlanItem) []Danger {
 		return nil
 	}
 
-	dangers := SideEffects(i)
+	dangers := append(SideEffects(i), lostSecrets(i)...)
 	if slices.Contains(i.Drops, fieldService) { // its fields go with it
 		return append(dangers, Danger{fieldService, "lose", "its service"})
 	}
@@ -110,6 +110,19 @@ func SideEffects(i fsm.PlanItem) (dangers []Danger) {
 	}
 	if slices.Contains(i.Drops, fieldShardKey) {
 		dangers = append(dangers, Danger{fieldShardKey, "get", describeNewKey(i) + ", so requests could reach the data of other keys"})
+	}
+	return dangers
+}
+
+// lostSecrets returns the dangers of a secret that is overwritten, and of a group that loses a secret variable.
+func lostSecrets(i fsm.PlanItem) (dangers []Danger) {
+	for _, field := range i.Drops {
+		if name, isVariable := strings.CutPrefix(field, prefixSecretVariable); isVariable {
+			dangers = append(dangers, Danger{field, "lose", "the secret variable " + name})
+		}
+		if field == fsm.FieldSecretValue {
+			dangers = append(dangers, Danger{field, "lose", "its value, which differs from yours"})
+		}
 	}
 	return dangers
 }

@@ -15,6 +15,10 @@ const (
 	fieldRegistrySecret = "template.registrySecret"
 )
 
+// prefixSecretVariable and a name are in [fsm.PlanItem.Drops] for a variable whose secret belongs to the template. Every apply
+// asks about it, because a missing .env or an old client removes it.
+const prefixSecretVariable = "template.secretVariables."
+
 // ReasonToReview says why a change may only be applied with the hash of its plan, or "". An old file can ask
 // for each of these changes without anybody meaning it.
 func ReasonToReview(i fsm.PlanItem) string {
@@ -69,9 +73,13 @@ func Describe(r fsm.Ref, dangers []Danger) string {
 	return subject + " would " + strings.Join(effects, ", and ")
 }
 
-// Drops returns the fields that a previewed group loses although its item's changes cannot show it. It compares the next
-// version with the one that the group runs, which need not be its template's newest.
+// Drops returns the fields that a previewed group or secret loses although its item's changes cannot show it. It compares the
+// next version with the one that the group runs, which need not be its template's newest.
 func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
+	if i.Kind == fsm.KindSecret && i.Result == fsm.PlanChanged && !isLeftOver(before, i.Name) {
+		return []string{fsm.FieldSecretValue}
+	}
+
 	old, exists := before.Groups.Get(i.Name)
 	next := i.PlannedGroup()
 	if !exists || next == nil {
@@ -96,6 +104,21 @@ func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
 	return fields
 }
 
+// isLeftOver reports whether a secret belongs to a template that has neither a group nor data any more, as after
+// `compose down -v`. Nothing depends on its value.
+func isLeftOver(s *fsm.State, secret string) bool {
+	for name, t := range s.Templates.All() {
+		if !t.OwnsSecret(secret) {
+			continue
+		}
+
+		volumes, hasVolumes := s.VolumeSets.Get(name)
+		hasData := hasVolumes && len(volumes.Volumes) > 0
+		return !hasData && !s.Groups.Has(name) && len(s.UsersOfSecret(secret)) == 0
+	}
+	return false
+}
+
 // TemplateDrops returns the part of [Drops] that a group loses by changing from one template version to another.
 func TemplateDrops(running, next *fsm.Template) (fields []string) {
 	for _, name := range slices.Sorted(maps.Keys(running.Environment)) {
@@ -106,7 +129,11 @@ func TemplateDrops(running, next *fsm.Template) (fields []string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(running.Secrets)) {
-		if _, isSecret := next.Secrets[name]; !isSecret {
+		switch _, isSecret := next.Secrets[name]; {
+		case isSecret:
+		case running.HasSecretVariable(name):
+			fields = append(fields, prefixSecretVariable+name)
+		default:
 			fields = append(fields, prefixSecret+name)
 		}
 	}

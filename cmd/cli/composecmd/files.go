@@ -41,7 +41,8 @@ func (v *verbs) config() *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 This is "paceline convert" for the project, and needs no cluster. Unlike Docker Compose, it prints
-Paceline's own resources, and not a Compose file. They include the values of variables.`
+Paceline's own resources, and not a Compose file. They include the values of variables, except the
+passwords that become secrets.`
 
 	cmd.Flags().BoolVarP(&isQuiet, "quiet", "q", false, "only check the project, and print nothing if it is valid")
 	cmd.Flags().BoolVar(&onlyServices, "services", false, "only print the names of the services whose profiles are active")

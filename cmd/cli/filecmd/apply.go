@@ -102,8 +102,9 @@ one. Its artifact may be a path inside the file's directory, such as ./app, whic
 Its "build: {command: make, output: [bin]}" first runs in that folder, but only with --build.
 
 A Docker Compose file becomes a template and a group for each service; further files override it.
-Its images are built with your Docker, its missing secrets are created, and --prune deletes only
-within its project. See "paceline compose" and "paceline convert".
+Its images are built with your Docker, and --prune deletes only within its project. Its secrets,
+and the passwords from its env files or the shell, are stored as secrets; a changed one requires
+--plan. See "paceline compose" and "paceline convert".
 
 A keyspace with another layout than in the cluster is rejected without --reshard.
 
@@ -125,7 +126,7 @@ func checkHash(hash string) error {
 	return nil
 }
 
-// applyPlan gets a plan, uploads its artifacts and secrets, applies exactly that plan, prints the result, and waits for the groups
+// applyPlan gets a plan, uploads its artifacts, applies exactly that plan, prints the result, and waits for the groups
 // if wait is not 0. It refuses a plan that needs a review, unless --plan has its hash. Planning first means that the command knows
 // the changes even if the apply's response is lost.
 func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
@@ -146,14 +147,10 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	if err := uploadArtifacts(ctx, out, c, f.artifacts); err != nil {
 		return err
 	}
-	if err := createSecrets(ctx, c, f.secrets); err != nil {
-		return err
-	}
 	req.Plan = plan.Hash
 	if plan.Hash != "" { // a plan without changes has no hash
 		applied, err := f.redacted(c.Apply(ctx, req, client.Capture(&meta)))
 		if err != nil {
-			dropSecrets(ctx, c, f.secrets)
 			return err
 		}
 		if len(applied.Items) > 0 {

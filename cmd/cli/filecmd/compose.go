@@ -119,7 +119,7 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 	if err != nil {
 		return req, errCompose(err)
 	}
-	secretNotes, err := f.findSecrets(ctx, c, project, result.Secrets, facts.IsRestricted)
+	secrets, secretNotes, err := secretValues(ctx, c, project, result.Secrets, !facts.KeepsPlainPasswords)
 	if err != nil {
 		return req, err
 	}
@@ -128,10 +128,7 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 		return req, err
 	}
 
-	for _, s := range f.secrets {
-		req.Secrets = append(req.Secrets, s.name)
-	}
-	f.project = &composeProject{files: project, facts: facts, digests: digests, base: req, rollouts: map[string]int{}}
+	f.project = &composeProject{files: project, facts: facts, digests: digests, secrets: secrets, base: req, rollouts: map[string]int{}}
 	if err := f.project.translate(); err != nil {
 		return req, err
 	}
@@ -176,6 +173,12 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 			return facts, err
 		}
 	}
+
+	status, err := c.Cluster(ctx, command.Strong)
+	if err != nil {
+		return facts, err
+	}
+	facts.KeepsPlainPasswords = !status.AcceptsSecretValues
 
 	volumes, err := command.AllPages(ctx, c.ListVolumes, command.Strong)
 	if err != nil {

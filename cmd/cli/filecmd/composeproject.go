@@ -3,16 +3,12 @@ package filecmd
 import (
 	"context"
 	"encoding/json"
-	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
-	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // composeProject is a Compose project whose artifacts are built and hashed. It is translated again when the nodes report more about
@@ -22,6 +18,8 @@ type composeProject struct {
 	facts compose.Facts
 	// digests are those of its uploads, by ID.
 	digests map[string]string
+	// secrets are the values to send, by name.
+	secrets map[string][]byte
 	// base has what the flags ask for.
 	base client.ApplyRequest
 
@@ -48,6 +46,7 @@ func (p *composeProject) translate() error {
 	}
 
 	req := p.base
+	req.SecretValues = p.secrets
 	for _, u := range result.Uploads {
 		result.SetArtifact(u.ID, p.digests[u.ID])
 		req.Uploads = append(req.Uploads, p.digests[u.ID])
@@ -120,86 +119,4 @@ func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bo
 
 	gained, planned, err := p.addImageVolumes(ctx, c)
 	return err == nil && len(gained) > 0 && len(p.result.Reviews) == 0 && compose.IsAsApplied(planned, gained)
-}
-
-// localSecret is a secret that an apply creates.
-type localSecret struct {
-	name  string
-	value []byte
-}
-
-// findSecrets reads the values of the project's secrets that the cluster lacks, and returns a note for each secret. It never
-// overwrites a secret: the stored value cannot be compared, and the local file may be meant for development.
-func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *compose.Project, secrets []compose.Secret, isRestricted bool) (notes []compose.Message, err error) {
-	if len(secrets) == 0 {
-		return nil, nil
-	}
-	existing, err := command.AllPages(ctx, c.ListSecrets, command.Strong)
-	if err != nil {
-		return nil, err
-	}
-
-	for _, s := range secrets {
-		note := compose.Message{Places: []compose.Place{s.Source}, Text: "apply creates the secret " + s.Name}
-		if slices.ContainsFunc(existing, func(other fsm.Secret) bool { return other.Name == s.Name }) {
-			note.Text, note.Remedy = "the secret "+s.Name+" is NOT compared with yours, and keeps the value that it has", "to change it: "+setSecretCommand(s)
-		} else if isRestricted {
-			return nil, &exit.UsageError{Text: s.Source.String() + ": only an admin can create the secret " + s.Name, Hint: "with an admin's token: " + setSecretCommand(s)}
-		} else {
-			value, err := readSecret(project, s)
-			if err != nil {
-				return nil, err
-			}
-			f.secrets = append(f.secrets, localSecret{name: s.Name, value: value})
-		}
-		notes = append(notes, note)
-	}
-	return notes, nil
-}
-
-// readSecret returns the value of a project's secret, from its file or its variable. An empty value is an error.
-func readSecret(project *compose.Project, s compose.Secret) (value []byte, err error) {
-	value = []byte(s.Value)
-	if s.Path != "" {
-		value, err = textfile.ReadValueFile(filepath.Join(project.Dir, filepath.FromSlash(s.Path)), fsm.MaxSecret)
-	}
-	if err == nil && len(value) > 0 {
-		return value, nil
-	}
-
-	problem := exit.Usagef("%s: the secret %s is empty or not set", s.Source, s.Name)
-	if err != nil {
-		problem = exit.Usagef("%s: cannot read ./%s: %s", s.Source, s.Path, textfile.Reason(err))
-	}
-	problem.Hint = "give it a value, or create it first: paceline secret set " + s.Name
-	return nil, problem
-}
-
-func setSecretCommand(s compose.Secret) string {
-	if s.Path == "" {
-		return "printenv " + s.Variable + " | paceline secret set " + s.Name
-	}
-	return "paceline secret set " + s.Name + " < " + s.Path
-}
-
-// createSecrets creates the secrets that a plan has assumed. It fails if one has appeared since.
-func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret) error {
-	for k, s := range secrets {
-		if _, err := c.PutSecret(ctx, s.name, s.value, client.IfAbsent()); err != nil {
-			dropSecrets(ctx, c, secrets[:k])
-			return err
-		}
-	}
-	return nil
-}
-
-// dropSecrets deletes the secrets that a failed apply has created, so that the next apply reads their files again. If the apply has
-// succeeded after all, its templates use the secrets, and the node refuses to delete them.
-func dropSecrets(ctx context.Context, c *client.Client, secrets []localSecret) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second) // also after Ctrl-C
-	defer cancel()
-
-	for _, s := range secrets {
-		_ = c.DeleteSecret(ctx, s.name, client.Once())
-	}
 }

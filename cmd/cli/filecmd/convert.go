@@ -40,7 +40,7 @@ func ConvertCommand(env *command.Env) *cobra.Command {
 It needs no cluster, builds nothing, and validates the result. Further files override the first.
 Standard error names each difference from Docker Compose, and what to do before you apply the
 output from a file beside the Compose file. The output has the values of variables, but not those
-of secrets.
+of secrets, nor the passwords from env files or the shell, which become secrets.
 
 plan and apply read Compose files themselves, so convert only to leave Compose behind. For a
 project that runs already, use "paceline export": convert does not know where its data is.`

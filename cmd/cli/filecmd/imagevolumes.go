@@ -28,7 +28,7 @@ func applyFiles(ctx context.Context, out *output.Printer, c *client.Client, req 
 			return failure
 		}
 
-		f.isApplied, f.pull, f.secrets, f.artifacts = false, false, nil, nil
+		f.isApplied, f.pull, f.artifacts = false, false, nil
 		next, refusal := f.secondRequest(ctx, c, req)
 		if refusal != nil {
 			return refusal

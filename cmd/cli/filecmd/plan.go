@@ -47,7 +47,6 @@ type fileFlags struct {
 	artifacts []localArtifact
 	stage     stage
 	fleet     fleet
-	secrets   []localSecret
 	project   *composeProject
 	// isApplied is set once the cluster has accepted the request, and applied then has the results.
 	isApplied bool

@@ -12,6 +12,8 @@ type Batch struct {
 	State   *fsm.State
 	// PasswordsWarnings are about the secrets that groups newly check passwords against.
 	PasswordsWarnings map[fsm.Ref]string
+	// SecretNotes has the consequences of the request's secret values that the command does not know, by secret.
+	SecretNotes map[string]string
 	// ReshardNotes has the consequences of layouts, by keyspace.
 	ReshardNotes map[string][]string
 	// ReshardBytes is the memory that a node needs for all reshards of the command.

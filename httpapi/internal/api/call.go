@@ -34,6 +34,8 @@ type Call struct {
 	Query     Query      // nil when there is none
 	// Params replaces the parameters of the path while one description of many is read.
 	Params map[string]string
+	// SecretValues are those of the plan or apply to which that description belongs.
+	SecretValues map[string][]byte
 
 	// Complete is true if a leader has confirmed the state that the request reads,
 	// so a row that it lacks does not exist.

@@ -55,6 +55,8 @@ func (h *Handlers) ClusterStatus(c *api.Call) (*fsm.State, client.ClusterStatus,
 	}
 	st := h.deps.Status()
 	st.ID = cmp.Or(st.ID, s.ClusterID())
+	_, isSecured := s.NewestKey()
+	st.AcceptsSecretValues = isSecured && s.Level() >= fsm.LevelDefaults
 	if st.Members == nil {
 		st.Members = []client.Member{}
 	}

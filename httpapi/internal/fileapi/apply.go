@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -190,7 +191,7 @@ func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
 // withNotes returns a copy of a plan with the consequences that the command does not know.
 func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 	noted := *b.withReshardNotes(plan)
-	noted.Items = slices.Clone(noted.Items)
+	noted.Items = b.withSecretNotes(noted.Items)
 	for k, item := range noted.Items {
 		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings(), deployapi.GroupNotes(before, &item))
 		if warning, has := b.PasswordsWarnings[item.Ref]; has {
@@ -202,6 +203,25 @@ func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 		}
 	}
 	return &noted
+}
+
+// withSecretNotes returns a copy of a plan's items with the notes on secrets, also on those that the command leaves as they are.
+func (b *batch) withSecretNotes(items []fsm.PlanItem) []fsm.PlanItem {
+	if len(items) == 0 { // the response to a repeated request
+		return items
+	}
+
+	items = slices.Clone(items)
+	for _, name := range slices.Sorted(maps.Keys(b.SecretNotes)) {
+		ref := fsm.Ref{Kind: fsm.KindSecret, Name: name}
+		k := slices.IndexFunc(items, func(i fsm.PlanItem) bool { return i.Ref == ref })
+		if k < 0 {
+			k = len(items)
+			items = append(items, fsm.PlanItem{Ref: ref, Result: fsm.PlanUnchanged})
+		}
+		items[k].Consequences = append(slices.Clip(items[k].Consequences), b.SecretNotes[name])
+	}
+	return items
 }
 
 func (h *Handlers) exportDescriptions(c *api.Call) error {
@@ -302,6 +322,9 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 	if err := h.addImageVolumes(c, b); err != nil {
 		return err
 	}
+	if err := h.deps.AddSecretValues(&b.Batch, c); err != nil {
+		return err
+	}
 	return h.deps.CheckBatchFits(&b.Batch, c)
 }
 
@@ -314,6 +337,7 @@ func (h *Handlers) add(c *api.Call, b *batch, d client.Description) error {
 
 	put := *c
 	put.Params = k.PathParams(d.Name)
+	put.SecretValues = b.Request.SecretValues
 	return k.API.Add(&b.Batch, &put, d)
 }
 

@@ -13,6 +13,8 @@ type Deps struct {
 	Kinds api.Kinds
 	// CheckBatchFits refuses a batch whose reshards and new replicas do not fit in memory together.
 	CheckBatchFits func(*api.Batch, *api.Call) error
+	// AddSecretValues adds the request's new and changed secrets to a batch that has its templates.
+	AddSecretValues func(*api.Batch, *api.Call) error
 	// InspectPlannedImages adds reports on the groups' images to a plan.
 	InspectPlannedImages func(*api.Call, *fsm.Plan)
 	// DeclaredVolumes returns the VOLUME paths of the image that a group runs with a template, if a node knows them.

@@ -30,12 +30,11 @@ func (h *Handlers) CheckAccessRules(c *api.Call, g *fsm.Group) error {
 	}
 
 	name := service.BasicAuthSecret
-	secret, exists := s.Secrets.Get(name)
-	if name == old.BasicAuthSecret || !exists || h.deps.Secrets == nil || !c.Reaches("secret", name) { // Apply reports the rest
+	if name == old.BasicAuthSecret || h.deps.Secrets == nil || !c.Reaches("secret", name) { // Apply reports the rest
 		return nil
 	}
-	value, err := h.deps.Secrets.OpenSecret(c.Ctx, secret)
-	if err != nil {
+	value, exists, err := h.valueFor(c, s, name)
+	if err != nil || !exists {
 		return err
 	}
 	if err := checkPasswords(c, name, value); err != nil {

@@ -32,13 +32,12 @@ func (h *Handlers) CheckSuppliedCertificate(c *api.Call, g *fsm.Group) error {
 		old = stored.Service
 	}
 	hosts := g.Service.NewCertificateHosts(old)
-	secret, exists := s.Secrets.Get(name)
-	if len(hosts) == 0 || !exists { // Apply reports a missing secret
+	if len(hosts) == 0 {
 		return nil
 	}
 
-	value, err := h.deps.Secrets.OpenSecret(c.Ctx, secret)
-	if err != nil {
+	value, exists, err := h.valueFor(c, s, name)
+	if err != nil || !exists { // Apply reports a missing secret
 		return err
 	}
 	if why := whyUnusable(c, value, hosts); why != "" {

@@ -19,7 +19,14 @@ func New(deps Deps) *Handlers { return &Handlers{deps: deps} }
 // withSecrets returns a handler, or one that refuses the request if the node has no secrets.
 func (h *Handlers) withSecrets(handle api.Handler) api.Handler {
 	if h.deps.Secrets == nil {
-		return func(c *api.Call) error { return api.Unavailable(c.Node() + " does not store secrets") }
+		return h.checkStoresSecrets
 	}
 	return handle
+}
+
+func (h *Handlers) checkStoresSecrets(c *api.Call) error {
+	if h.deps.Secrets == nil {
+		return api.Unavailable(c.Node() + " does not store secrets")
+	}
+	return nil
 }

@@ -92,10 +92,7 @@ func (h *Handlers) putSecret(c *api.Call) error {
 			return replySecret(c, api.Written[fsm.Secret]{Row: old, Index: s.Index()})
 		}
 	}
-	if err := cmp.Or(checkCertificateValue(c, s, name, value), checkPasswordsValue(c, s, name, value)); err != nil {
-		return err
-	}
-	cmd, err := h.deps.Secrets.SealSecret(c.Ctx, name, value)
+	cmd, err := h.sealChecked(c, s, name, value)
 	if err != nil {
 		return err
 	}
@@ -109,6 +106,14 @@ func (h *Handlers) putSecret(c *api.Call) error {
 
 	c.Warning = deploy.SecretSessionsWarning(s, name)
 	return replySecret(c, w)
+}
+
+// sealChecked returns the command that sets a secret, unless the value does not suit a service that uses it.
+func (h *Handlers) sealChecked(c *api.Call, s *fsm.State, name string, value []byte) (fsm.PutSecret, error) {
+	if err := cmp.Or(checkCertificateValue(c, s, name, value), checkPasswordsValue(c, s, name, value)); err != nil {
+		return fsm.PutSecret{}, err
+	}
+	return h.deps.Secrets.SealSecret(c.Ctx, name, value)
 }
 
 // hideBody keeps an unkeyed hash of a request's body out of the log.
