@@ -410,10 +410,9 @@ func (c DeleteTemplate) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunsNowhere(c.Template); err != nil {
 		return nil, err
 	}
-	secrets := tx.ownSecrets(t)
 	tx.del(&tx.State.Templates, c.Template)
 	tx.delPrefix(&tx.State.TemplateVersions, c.Template+"/")
-	tx.deleteUnusedSecrets(secrets)
+	tx.deleteVariableSecrets(c.Template)
 	return t, nil
 }
 
