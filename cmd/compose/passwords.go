@@ -11,32 +11,58 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// The patterns are compiled at their first use, because a node needs neither.
-var (
-	passwordName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW|SALT|CREDENTIAL`)
-	})
-	passwordURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`://[^/\s]*:[^/\s]+@`) })
-)
-
-// isPassword reports whether a variable seems to hold a password, by its name or as a part of a URL.
-func isPassword(name, value string) bool {
-	return passwordName().MatchString(name) || passwordURL().MatchString(value)
+// lazyPattern compiles a pattern at its first use, because a node needs none of these.
+func lazyPattern(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
 
-// isPasswordSetting reports whether a variable is only about a password: the path of its file, or a switch.
-func isPasswordSetting(name, value string) bool {
-	isPath := strings.HasSuffix(name, "_FILE") && !passwordURL().MatchString(value)
-	return isPath || slices.Contains([]string{"true", "false", "yes", "no"}, strings.ToLower(value))
+// passwordWords are the ends of the words that name a password, as in PGPASSWORD or API_KEY.
+const passwordWords = `(?i)(PASS(WORD|WD|PHRASE|CODE)?|SECRET|TOKEN|KEY|_PWD?|SALT|CREDENTIAL)`
+
+var (
+	passwordHint = lazyPattern(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW|SALT|CREDENTIAL`)
+	passwordURL  = lazyPattern(`://[^/\s]*:[^/\s]+@`)
+	// passwordField is a part of a connection string.
+	passwordField = lazyPattern(`(?i)\b(password|pwd)=[^\s;&]`)
+
+	passwordWord     = lazyPattern(passwordWords + `S?([^A-Z]|$)`)
+	lastPasswordWord = lazyPattern(passwordWords + `$`)
+
+	// settingName matches the names that have a password's word, but describe something else.
+	settingName = lazyPattern(`(?i)(^|[_.-])(BYPASS|PROXY_PASS|(PUBLIC|PUBLISHABLE)_?KEY|FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|NAME|USER|USERNAME|` +
+		`ID|TYPE|MODE|METHOD|ALGORITHM|FORMAT|ENCRYPTION|POLICY|PREFIX|HEADER|ISSUER|AUDIENCE|PROVIDER|BACKEND|DRIVER|ENV|REGION|` +
+		`TTL|TIMEOUT|LIFETIME|EXPIRY|EXPIRATION|EXPIRES(_IN)?)$`)
+	// switchOrPath does not match base64 that begins with a slash.
+	switchOrPath = lazyPattern(`^((?i:true|false|yes|no|on|off|none|null)|[01]|\.?/[\w./-]*\.[a-z]{2,4}|/(run|etc|var)/[\w./-]+)$`)
+	// quantity is a number, a duration or a size.
+	quantity = lazyPattern(`^\d{1,9} ?[a-zA-Z]{0,2}$`)
+)
+
+// mayHoldPassword reports whether a variable or a command has any sign of a password. It decides about reviews, where a
+// false alarm costs little.
+func mayHoldPassword(name, value string) bool {
+	return passwordHint().MatchString(name) || passwordURL().MatchString(value)
+}
+
+// isPassword reports whether a variable holds a password, and is not only a setting such as TOKEN_TTL=3600. A false alarm
+// would hide a common value from operators, and mask it wherever it appears in logs.
+func isPassword(name, value string) bool {
+	switch {
+	case passwordURL().MatchString(value), passwordField().MatchString(value):
+		return true
+	case !passwordWord().MatchString(name), settingName().MatchString(name), switchOrPath().MatchString(value):
+		return false
+	}
+	return lastPasswordWord().MatchString(name) || !quantity().MatchString(value)
 }
 
 // minPassword is the length from which a value is looked for in other text. Shorter ones are there by chance.
 const minPassword = 6
 
-// passwordNames returns the variables for interpolation that seem to hold a password.
+// passwordNames returns the variables for interpolation that may hold a password.
 func (p *Project) passwordNames() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.variables)), func(name string) bool {
-		return len(p.variables[name]) < minPassword || !isPassword(name, p.variables[name])
+		return len(p.variables[name]) < minPassword || !mayHoldPassword(name, p.variables[name])
 	})
 }
 
@@ -47,12 +73,12 @@ func (p *Project) isPrivatePassword(name, value string) bool {
 	if !isSupplied {
 		return false
 	}
-	if isPassword(name, value) && !isPasswordSetting(name, value) {
+	if isPassword(name, value) {
 		return true
 	}
 
 	return slices.ContainsFunc(p.passwordNames(), func(other string) bool {
-		return strings.Contains(value, p.variables[other]) && !isPasswordSetting(other, p.variables[other])
+		return strings.Contains(value, p.variables[other]) && isPassword(other, p.variables[other])
 	})
 }
 

@@ -42,6 +42,7 @@ func TestPasswordsBecomeSecrets(t *testing.T) {
 		{"x-paceline", withEnv(`x-paceline: {template: {environment: {PASSWORD: "${PW}"}}}`), is("PASSWORD", "hunter22")},
 		{"a final line end", web(`env_file: a`).with("a", `KEY="a\n"`), is("KEY", "a\n\n")},
 		{"names that differ in case", withEnv(`environment: {db_pass: "${PW}", DB_PASS: "${DB_PASS}"}`), is("db_pass", "hunter22", "DB_PASS", "hunter33")},
+		{"the value of a setting", web(`environment: [MODE]`).with(".env", "MODE=production\nPASSENGER_APP_ENV=production"), is()},
 		{"a literal", withEnv(`environment: {PASSWORD: postgres}`), is()},
 		{"a default", withEnv(`environment: {PASSWORD: "${OTHER:-postgres}"}`), is()},
 		{"an empty value", withEnv(`environment: {PASSWORD: "${EMPTY}"}`), is()},
@@ -51,6 +52,51 @@ func TestPasswordsBecomeSecrets(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			if got := c.files.translate(t, compose.Facts{}).secretVariables(t); !maps.Equal(got, c.want) {
 				t.Errorf("the secrets are %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// Logs mask the value of a secret, so a setting must not become one.
+func TestOnlyPasswordsBecomeSecrets(t *testing.T) {
+	for _, c := range []struct {
+		line     string
+		isSecret bool
+	}{
+		{"PGPASSWORD=hunter22", true},
+		{"DB_PASSWORD=1234", true},
+		{"DB_PWD=hunter22", true},
+		{"DB_PASSWORD_ORDERS=hunter22", true},
+		{"SECRET_KEY_BASE=9f2c81d7", true},
+		{"APIKEY=abc123", true},
+		{"API_KEY2=abc123", true},
+		{"NONCE_SALT=abc123", true},
+		{"JWT_SECRET=/x9Qk/3vTz+a", true},
+		{"Jwt__SecretKey=abc123", true},
+		{"DB=Server=db;Password=hunter22", true},
+		{"TOKEN_URL=https://app:hunter22@idp", true},
+
+		{"TOKEN_TTL=3600", false},
+		{"TOKEN_EXPIRES_IN=7days", false},
+		{"MAX_TOKENS=4096", false},
+		{"SALT_ROUNDS=12", false},
+		{"PASSWORD_RESET_WINDOW=900s", false},
+		{"PASSENGER_APP_ENV=production", false},
+		{"PASSENGER_LOG_LEVEL=info", false},
+		{"TOKENIZER=default", false},
+		{"KEYCLOAK_REALM=master", false},
+		{"TOKEN_ISSUER=production", false},
+		{"TOKEN_URL=https://idp/token", false},
+		{"REDIS_KEY_PREFIX=shop", false},
+		{"CACHE_BYPASS=admin", false},
+		{"STRIPE_PUBLIC_KEY=pk_123", false},
+		{"TLS_KEY=/certs/site.key", false},
+		{"ALLOW_EMPTY_PASSWORD=1", false},
+	} {
+		t.Run(c.line, func(t *testing.T) {
+			got := web(`env_file: a`).with("a", c.line).translate(t, compose.Facts{}).secretVariables(t)
+			if isSecret := len(got) > 0; isSecret != c.isSecret {
+				t.Errorf("it is a secret: %t, want %t", isSecret, c.isSecret)
 			}
 		})
 	}

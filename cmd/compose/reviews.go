@@ -92,7 +92,7 @@ func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
 		_, isDeclared := s.Environment[name]
 
 		isFallback := t.fallbacks[after] || t.fallbacks[name+"="+after] || len(t.unset) > 0 || (!isSet && (isDeclared || lacksFile))
-		if before != "" && before != after && (isPassword(name, before) || isFallback) {
+		if before != "" && before != after && (mayHoldPassword(name, before) || isFallback) {
 			t.review("the variable %s of group %s would change; check that this is the cluster's .env", name, s.group.Name)
 		}
 	}
@@ -105,7 +105,7 @@ func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
 		}
 		return strings.Join(words, " ")
 	}
-	if before := command(old); before != command(&s.template) && (isPassword(before, before) || len(t.unset) > 0 || slices.ContainsFunc(s.template.Args, isFallback)) {
+	if before := command(old); before != command(&s.template) && (mayHoldPassword(before, before) || len(t.unset) > 0 || slices.ContainsFunc(s.template.Args, isFallback)) {
 		t.review("the command of group %s would change, and may hold a password; check that this is the cluster's .env", s.group.Name)
 	}
 }
