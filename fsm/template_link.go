@@ -16,8 +16,8 @@ import (
 // An apply checks the second rule before its first write and the first one after its last, so that it can create or
 // delete both ends of a link in any order.
 
-// Link gives instances the address of an internal service, as the variables NAME_HOST, NAME_PORT and, for HTTP,
-// NAME_URL. It is no access control.
+// Link admits instances to an internal service, and gives them its address as the variables NAME_HOST, NAME_PORT and,
+// for HTTP, NAME_URL.
 type Link struct {
 	// Group is the group of the internal service.
 	Group string `json:"group"`
@@ -49,14 +49,9 @@ func (l Link) Variables(to *InternalListener) []string {
 	return names
 }
 
-// LinkVariables returns the variables of a template's links, for an instance that reaches its node's internal listeners
-// at host, an IP address. It returns an error if this state lacks one of the services.
-func (s *State) LinkVariables(t *Template, host string) (map[string]string, error) {
-	urlHost := host
-	if strings.Contains(host, ":") {
-		urlHost = "[" + host + "]"
-	}
-
+// LinkVariables returns the variables of a template's links, for an instance that reaches each internal listener at the
+// IP address that hostOf returns for it. It returns an error if this state lacks one of the services.
+func (s *State) LinkVariables(t *Template, hostOf func(*InternalListener) string) (map[string]string, error) {
 	variables := map[string]string{}
 	for _, l := range t.Links {
 		g, err := s.linkedGroup(t, l)
@@ -64,7 +59,12 @@ func (s *State) LinkVariables(t *Template, host string) (map[string]string, erro
 			return nil, err
 		}
 
-		port := strconv.Itoa(g.Service.Internal.Port)
+		host, port := hostOf(g.Service.Internal), strconv.Itoa(g.Service.Internal.Port)
+		urlHost := host
+		if strings.Contains(host, ":") {
+			urlHost = "[" + host + "]"
+		}
+
 		variables[l.Prefix()+hostSuffix] = host
 		variables[l.Prefix()+portSuffix] = port
 		if g.Service.Internal.protocol() == ProtocolHTTP {
@@ -209,12 +209,48 @@ func (s *State) releaseLinks(r Release, group string) bool {
 // roll back to one, or still have an instance or a run of one.
 func (s *State) UsersOfService(group string) (users []string) {
 	for name, g := range s.Groups.All() {
-		links := func(r Release) bool { return s.releaseLinks(r, group) }
-		if slices.ContainsFunc(s.releasesInUse(g), links) {
+		if s.usesLink(g, group) {
 			users = append(users, name)
 		}
 	}
 	return users
+}
+
+func (s *State) usesLink(g *Group, service string) bool {
+	return slices.ContainsFunc(s.releasesInUse(g), func(r Release) bool { return s.releaseLinks(r, service) })
+}
+
+// ServiceAdmits reports whether an internal service admits the instances and runs of a group: its own, those of its
+// project, and those of a group that uses a link to it. It is true if this state, which may be old, lacks either group.
+func (s *State) ServiceAdmits(service, group string) bool {
+	to, hasService := s.Groups.Get(service)
+	from, hasGroup := s.Groups.Get(group)
+
+	switch {
+	case s.Level() < LevelDefaults: // a node of an earlier release would admit it
+		return true
+	case !hasService || !hasGroup || !to.Service.IsInternal():
+		return true
+	case group == service:
+		return true
+	case from.Project != "" && from.Project == to.Project:
+		return true
+	}
+	return s.usesLink(from, service)
+}
+
+// RefusedGroup returns the group of an instance or a run if an internal service refuses its connections, or else "".
+func (s *State) RefusedGroup(service, id string) string {
+	i, err := s.InstanceOrRun(id)
+	if err != nil {
+		return "" // this node may be behind
+	}
+
+	// Its own release counts even if the cluster has given the instance up, and saves a scan of the group.
+	if s.releaseLinks(i.Release(), service) || s.ServiceAdmits(service, i.Group) {
+		return ""
+	}
+	return i.Group
 }
 
 func (s *State) releasesInUse(g *Group) (releases []Release) {

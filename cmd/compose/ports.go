@@ -68,7 +68,7 @@ func (t *translation) setPorts(s *service) {
 			continue
 		}
 		route, main = &fsm.Service{Internal: &fsm.InternalListener{Port: m.published, Protocol: fsm.ProtocolTCP}}, m.target
-		t.warn(m.at, "port %d stays private: the nodes reach it at 127.0.0.1, and so can the containers of all projects; to publish a site, add x-paceline.hosts", m.published)
+		t.warn(m.at, "port %d stays private: the nodes reach it at 127.0.0.1, and other projects need a link; to publish a site, add x-paceline.hosts", m.published)
 	}
 
 	s.group.Service = route

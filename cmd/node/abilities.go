@@ -11,6 +11,7 @@ import (
 
 // Only some drivers have these abilities, and their users find them by type assertion.
 var (
+	_ driver.CallerFinder  = (*docker.Driver)(nil)
 	_ driver.ExitConfirmer = (*docker.Driver)(nil)
 	_ driver.PortLister    = (*docker.Driver)(nil)
 	_ volumes.Pauser       = (*docker.Driver)(nil)

@@ -9,10 +9,11 @@ import (
 
 // The process driver has these abilities only on Linux.
 var (
-	_ volumes.Pauser    = (*process.Driver)(nil)
-	_ volumes.Confiner  = (*process.Driver)(nil)
-	_ driver.PortOwner  = (*process.Driver)(nil)
-	_ conditions.Pinger = (*process.Driver)(nil)
-	_ exposer           = (*process.Driver)(nil)
-	_ userReporter      = (*process.Driver)(nil)
+	_ volumes.Pauser      = (*process.Driver)(nil)
+	_ volumes.Confiner    = (*process.Driver)(nil)
+	_ driver.PortOwner    = (*process.Driver)(nil)
+	_ conditions.Pinger   = (*process.Driver)(nil)
+	_ driver.CallerFinder = (*process.Driver)(nil)
+	_ exposer             = (*process.Driver)(nil)
+	_ userReporter        = (*process.Driver)(nil)
 )

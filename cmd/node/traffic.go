@@ -61,6 +61,7 @@ func (n *Node) newProxy() error {
 		cfg.TLS = n.certs.TrafficTLS()
 	}
 	n.newCertStore(&cfg)
+	n.newCallers(&cfg)
 
 	n.proxy, err = proxy.New(cfg)
 	if err != nil {
@@ -145,6 +146,16 @@ func (n *Node) newCertStore(cfg *proxy.Config) {
 		n.loops.start(certs.Run)(ctx)
 	}
 	n.components.add(component{name: "certificates", on: hooks{serve: start}, metrics: []prometheus.Collector{certs}})
+}
+
+// newCallers gives the proxy the check of who connects to internal services.
+func (n *Node) newCallers(cfg *proxy.Config) {
+	neighbors := remote.NewCallers(n.cluster, remote.NetworkStackID(), n.cluster.Status)
+	callers := internalport.NewCallers(internalport.CallersConfig{State: n.cluster.State, Drivers: n.drivers, AskNeighbors: neighbors.Find, Log: n.log})
+	neighbors.Serve(callers.Find)
+
+	cfg.Callers = callers
+	n.components.add(component{name: "callers", report: func(r *diagnosis.Report) { r.Unlinked = callers.Refusals() }})
 }
 
 // newInternalPorts makes what opens the proxy's internal services to this node's instances.

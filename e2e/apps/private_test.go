@@ -58,6 +58,7 @@ func TestPrivateServices(t *testing.T) {
 
 	p.checkPublicListeners()
 	p.checkInternalPorts()
+	p.checkUnlinkedAreRefused()
 
 	// Calls fail while their node is down. Its next process must open the bridges for the containers that it adopts.
 	before := p.clientInstances()
@@ -314,6 +315,37 @@ func (p *private) checkInternalPorts() {
 				p.t.Errorf("%s port %d: want a refused connection, got %s", address, port, out)
 			}
 		}
+	}
+}
+
+// checkUnlinkedAreRefused starts programs without a link, which try to empty the database as soon as they run.
+func (p *private) checkUnlinkedAreRefused() {
+	redis := fmt.Sprintf("redis-cli -e -h %s -p %d ", p.nodes[0].ip, p.dbPort)
+	p.sh(redis + "mset session:1 anna order:1 paid")
+
+	check := func(group, node, host, flags string) {
+		script := fmt.Sprintf("redis-cli -h %s -p %d flushdb; curl -sS http://%[1]s:%[3]d/; echo; exec sleep 1200", host, p.dbPort, p.apiPort)
+		p.sh(fmt.Sprintf("paceline deploy %s --node-label name=%s --no-service --check none --bake 100ms --command /usr/bin/bash --arg=-c --arg '%s' %s",
+			group, node, script, flags))
+
+		p.eventually("the refusal of "+group, func() error {
+			status := p.sh("paceline status -o json || true")
+			log := p.calls(group)
+			if !strings.Contains(log, "group "+group+" has no link") || !strings.Contains(status, "group "+group+" connected to the internal service") {
+				return errors.New(log + status)
+			}
+			return nil
+		})
+		if keys := strings.TrimSpace(p.sh(redis + "dbsize")); keys != "2" {
+			p.t.Errorf("after the start of %s, the database has %s keys", group, keys)
+		}
+	}
+
+	check("blog", "n1", p.nodes[0].ip, "")
+	check("wiki", "n2", p.nodes[0].ip, "") // at the address of another node of its machine
+	if p.engine != nil {
+		_, gateway, _ := strings.Cut(harness.LastLines(p.calls("bridged"), 1), " at ")
+		check("forum", "n2", gateway, "--image "+p.engine.name)
 	}
 }
 

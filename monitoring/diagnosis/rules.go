@@ -120,6 +120,7 @@ var rules = []Rule{
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},
 	{"link_missing", problem, client.ProblemGroup, linkMissing},
+	{"caller_unlinked", warning, client.ProblemGroup, callerUnlinked},
 	{"shard_route_broken", problem, client.ProblemGroup, shardRouteBroken},
 	{durableKeysDown, problem, client.ProblemGroup, ownersCannotUseStorage},
 	{"owners_lack_storage", problem, client.ProblemGroup, ownersLackStorage},

@@ -82,3 +82,23 @@ func linkMissing(d *diagnosis) {
 		}
 	}
 }
+
+// callerUnlinked reports a group that an internal service has lately refused, and would refuse again. The group's own
+// log may show only a reset connection.
+func callerUnlinked(d *diagnosis) {
+	for _, n := range d.nodes {
+		r, isRecent := d.recentReport(n.name)
+		if !isRecent {
+			continue
+		}
+
+		for _, g := range d.groups {
+			for _, service := range r.Unlinked[g.Name] {
+				if !d.State.ServiceAdmits(service, g.Name) {
+					d.report(g.Name, time.Time{}, "point the program at its own service, or add the link: paceline deploy "+g.Name+" --link "+service,
+						"group %s connected to the internal service %s without a link, and was refused", g.Name, service)
+				}
+			}
+		}
+	}
+}

@@ -51,6 +51,19 @@ func TestLinkToAMissingService(t *testing.T) {
 	c.expectHint("link_missing", "deploy db with --internal")
 }
 
+func TestARefusedCallerIsNamedUntilItHasALink(t *testing.T) {
+	c := newCluster(t)
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	c.Group("blog", nil)
+	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "app", Driver: "process", Command: fsm.SampleCommand, Links: []fsm.Link{{Group: "db"}}}},
+		fsm.PutGroup{Group: fsm.Group{Name: "app", Template: "app"}})
+
+	r := c.in.Reports["n2"]
+	r.Unlinked = map[string][]string{"blog": {"db"}, "app": {"db"}, "deleted": {"db"}}
+	c.in.Reports["n2"] = r
+	contains(t, c.expect("caller_unlinked blog")[0].Hint, "paceline deploy blog --link db")
+}
+
 func TestMissingReportsOfNodesWithoutTheSharedListener(t *testing.T) {
 	c := newCluster(t)
 	c.Node(fsm.Node{Name: "n2", HTTPS: "n2:443"})

@@ -1,5 +1,5 @@
 // Package internalport tells a node's instances where they reach internal services and durable keys, and has the proxy listen there.
-// Processes use the node's loopback address, and containers the gateway of their bridge.
+// Processes use the node's loopback address, and containers the gateway of their bridge. It also decides whom a service refuses.
 package internalport
 
 import (
@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -137,13 +138,27 @@ func (p *Ports) Check(ctx context.Context, host string, port int) error {
 	return errors.New(cmp.Or(problem, "the proxy has not opened it"))
 }
 
-// Address returns where the node's processes reach an internal port, or "" if that is not open.
+// LinkHost implements [agent.InternalPorts]. It returns the port's [routing.LinkAddr] in place of the node's loopback
+// address, if the proxy listens there.
+func (p *Ports) LinkHost(host string, port int) string {
+	if p.cfg.State().Level() < fsm.LevelDefaults { // the node may be rolled back to a release that does not listen there
+		return host
+	}
+
+	addr, hasLinkAddr := routing.LinkAddr(p.cfg.Loopback, port)
+	if host != p.cfg.Loopback.String() || !hasLinkAddr || !p.cfg.Proxy.InternalPortOpen(addr, port) {
+		return host
+	}
+	return addr.String()
+}
+
+// Address returns where the node's relays reach an internal port, or "" if that is not open.
 func (p *Ports) Address(ctx context.Context, port int) string {
 	host := p.cfg.Loopback.String()
 	if p.Check(ctx, host, port) != nil {
 		return ""
 	}
-	return net.JoinHostPort(host, strconv.Itoa(port))
+	return net.JoinHostPort(p.LinkHost(host, port), strconv.Itoa(port))
 }
 
 // PortErrors returns the ports that clients cannot reach, each with the reason. It leaves out an internal port that is open on loopback, and that

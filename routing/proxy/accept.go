@@ -41,6 +41,8 @@ type endpoint struct {
 	device string // of a bridge
 	// deviceIndex changes when a bridge is created anew: a socket stays bound to the old one.
 	deviceIndex int
+	// isLink is true at a [routing.LinkAddr], where every caller is admitted.
+	isLink bool
 }
 
 // listener accepts connections on one port.
@@ -119,6 +121,7 @@ func (l *listener) serve(c *conn) {
 	if tcp, ok := c.nc.(*net.TCPConn); ok {
 		c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
 	}
+	c.checkCaller()
 	if l.protocol == fsm.ProtocolTCP {
 		c.passThrough()
 		return

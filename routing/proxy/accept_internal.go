@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
+	"github.com/pacelinehq/paceline/routing"
 )
 
 // parseInternalAddr checks [Config].InternalAddr. The result is the zero Addr if there is none.
@@ -58,7 +59,7 @@ func (p *Proxy) CloseBridge(addr netip.Addr, device string) {
 }
 
 // InternalPortOpen reports whether the proxy listens on the port of an internal service, or of durable keys, at an
-// address: [Config].InternalAddr, or that of a bridge. A service that has given up the port of durable keys does not
+// address: [Config].InternalAddr, a link address, or that of a bridge. A service that has given up the port of durable keys does not
 // count there, although its listener is open until the next plan: an owner would send it its token.
 func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {
 	s := p.ports
@@ -128,6 +129,10 @@ func (s *ports) internalEndpoints(pl *plan) (list []endpoint) {
 		for _, e := range places {
 			e.kind, e.port, e.protocol, e.group = kindInternal, service.Port, service.Protocol, service.Group
 			list = append(list, e)
+		}
+
+		if addr, hasLinkAddr := routing.LinkAddr(s.loopback, service.Port); hasLinkAddr {
+			list = append(list, endpoint{kind: kindInternal, port: service.Port, protocol: service.Protocol, group: service.Group, addr: addr, isLink: true})
 		}
 	}
 	if !hasKeys {

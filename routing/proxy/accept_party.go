@@ -24,6 +24,8 @@ type party struct {
 
 	isPeerForwarded bool // a PROXY protocol header has named the peer
 
+	unlinked string // the caller's group, if the internal service refuses it
+
 	requests  requestCount
 	unbounded atomic.Pointer[net.TCPConn] // its socket, until boundSockets
 }

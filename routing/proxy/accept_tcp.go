@@ -25,6 +25,11 @@ func (c *conn) passThrough() {
 		return
 	}
 	t, began := pl.targets[group], c.now()
+	if c.unlinked != "" {
+		t.events.denied[deniedUnlinked].Add(1)
+		c.reset()
+		return
+	}
 	if c.at.kind != kindInternal && c.whyDenied(t, nil) != "" {
 		t.events.denied[deniedAddress].Add(1)
 		return

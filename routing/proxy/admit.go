@@ -24,6 +24,7 @@ const (
 	deniedConnections
 	deniedRate
 	deniedBodySize
+	deniedUnlinked
 	numDenials
 )
 
@@ -35,6 +36,7 @@ var denialEvents = [numDenials]string{
 	deniedConnections: "connection_limited",
 	deniedRate:        "rate_limited",
 	deniedBodySize:    "body_too_large",
+	deniedUnlinked:    "unlinked",
 }
 
 // deny counts a refused request, and returns its response with the service's error page.
@@ -61,6 +63,9 @@ func (c *party) admit(pl *plan, to downstream, w *work, quota *connQuota) *probl
 		w.hsts = t.hsts
 	}
 
+	if c.unlinked != "" {
+		return t.denyUnlinked(c.unlinked)
+	}
 	if !c.at.kind.isLocal() && (t.hasGate || pl.guarded != nil) {
 		if own := c.gate(pl, t, w); own != nil {
 			return own

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"net"
-	"net/netip"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -88,10 +87,4 @@ func (c *party) completeRequest(req *http1.Request) {
 }
 
 // hostOf returns an address as the value of a Host field.
-func hostOf(a net.Addr) []byte {
-	port := 0
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		port = tcp.Port
-	}
-	return netip.AddrPortFrom(addrOf(a).WithZone(""), uint16(port)).AppendTo(nil)
-}
+func hostOf(a net.Addr) []byte { return addrPortOf(a).AppendTo(nil) }

@@ -49,6 +49,8 @@ type Config struct {
 	// InternalAddr is the loopback IP address, without a port, at which internal
 	// services listen; empty for none. See also [Proxy.OpenBridge].
 	InternalAddr string
+	// Callers decides whom internal services refuse; nil admits everybody.
+	Callers Callers
 	// Keys serves the instances that have durable keys, at KeysPort of the addresses of internal services; nil for none.
 	Keys     durablekeys.Server
 	KeysPort int

@@ -32,3 +32,10 @@ type PortOwner interface {
 	// Listeners returns the addresses on which an instance's processes are seen to listen, sorted.
 	Listeners(id string) []netip.AddrPort
 }
+
+// CallerFinder is a driver that can tell which of its instances has opened a TCP connection to this machine.
+type CallerFinder interface {
+	// FindCaller returns the ID of that instance, or "" in any doubt. The connection waits meanwhile, so a driver does
+	// nothing slow unless isSuspect is true for one of its instances. It may overlook the others.
+	FindCaller(ctx context.Context, from, to netip.AddrPort, isSuspect func(id string) bool) (id string)
+}

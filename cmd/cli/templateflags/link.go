@@ -17,7 +17,7 @@ import (
 
 // linkFields are the flags of a template's links.
 func linkFields(cmd *cobra.Command, f *spec.Fields) {
-	cmd.Flags().StringArray("link", nil, "give instances the address of an internal service as NAME_HOST, NAME_PORT and, for HTTP, NAME_URL "+
+	cmd.Flags().StringArray("link", nil, "admit instances to an internal service, and give them its address as NAME_HOST, NAME_PORT and, for HTTP, NAME_URL "+
 		"(GROUP or GROUP=NAME, repeatable; other links stay)")
 	cmd.Flags().StringArray("unlink", nil, "remove the link to a group (repeatable)")
 

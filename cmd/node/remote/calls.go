@@ -75,6 +75,8 @@ var (
 	// callBridgePorts returns the internal ports that a node has open on a bridge. It may run within callPorts,
 	// so its timeout is shorter.
 	callBridgePorts = rpc.Call[bridgePorts, []int]{Name: "bridge-ports", Timeout: 400 * time.Millisecond}
+	// callCaller returns the ID of the node's instance that has opened a connection, or "". The connection waits meanwhile.
+	callCaller = rpc.Call[callerRequest, rpc.Text]{Name: "caller", Timeout: 500 * time.Millisecond}
 	// callRedis returns the address of a node's Redis Cluster port, or "".
 	callRedis = rpc.Call[rpc.None, rpc.Text]{Name: "redis-address", Timeout: 500 * time.Millisecond}
 	// callCertificates gets host names, and returns a node's certificate and challenge for each.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -109,6 +110,8 @@ type container struct {
 
 	// location is nil until [Driver.locate] has found it.
 	location atomic.Pointer[location]
+	// addresses are those of the last inspection, in all of its networks.
+	addresses atomic.Pointer[[]netip.Addr]
 
 	mu  sync.Mutex
 	rec record
@@ -122,6 +125,9 @@ func (c *container) inspect(ctx context.Context) (found inspection, err error) {
 		found.Networks = valueOf(all.NetworkSettings).Networks
 		return err
 	})
+	if err == nil {
+		c.addresses.Store(new(found.addresses()))
+	}
 	return found, err
 }
 

@@ -21,6 +21,7 @@ type Driver struct {
 	base    sandbox // see [Driver.sandbox]
 	refusal error   // see [Driver.Ping]
 	table   procTable
+	callers *callers
 	logs    *instancelog.Supervisor
 }
 
@@ -30,7 +31,7 @@ var _ driver.Driver = (*Driver)(nil)
 // earlier driver started there. It refuses a directory that is in use.
 func New(cfg Config) (*Driver, error) {
 	cfg = cfg.withDefaults()
-	d := &Driver{nice: instanceNice(), homes: cfg.Dir, memory: cfg.Node.MemoryMiB << 20}
+	d := &Driver{nice: instanceNice(), homes: cfg.Dir, callers: newCallers(), memory: cfg.Node.MemoryMiB << 20}
 	if err := d.open(cfg, cfg.dirMode()); err != nil {
 		return nil, err
 	}

@@ -31,6 +31,8 @@ type instance struct {
 	consoles consoles
 	// listener is where one of its processes was last seen to have the socket of its port; nil if none was.
 	listener atomic.Pointer[descriptor]
+	// lineage is the record's. It can be read during the launch, and while the record is being written to disk.
+	lineage atomic.Uint64
 
 	// logMu orders rotation and reading of a plain log.
 	logMu sync.Mutex

@@ -81,6 +81,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes, VolumesDir: s.Mounts.Dir,
 		Lineage: newLineage(),
 	}
+	i.lineage.Store(i.rec.Lineage)
 	// From here on a restarted node looks for this process before it may
 	// believe that there is none.
 	if err := i.rec.save(i.dir, true); err != nil {
@@ -118,6 +119,7 @@ func (d *Driver) started(i *instance) {
 
 // follow watches a process from now on.
 func (d *Driver) follow(i *instance) {
+	i.lineage.Store(i.rec.Lineage) // an adopted instance has had no launch
 	d.wg.Go(func() { d.watch(i) })
 	if pid := i.rec.PID; !sharesCPU(i.rec.Cgroup) {
 		d.wg.Go(func() { d.rate(pid) })

@@ -44,7 +44,9 @@ func (d *Driver) Listeners(id string) (addresses []netip.AddrPort) {
 	r := i.record()
 	held := map[string]bool{}
 	for _, p := range append(leftovers(i.dir, &r), procStat{pid: r.PID}) {
-		addLinks(held, p.pid)
+		for _, found := range descriptorsOf(p.pid) {
+			held[found.link] = true
+		}
 	}
 
 	sockets, _ := listeners.Sockets(os.Getpid()) // none is known
@@ -57,32 +59,38 @@ func (d *Driver) Listeners(id string) (addresses []netip.AddrPort) {
 	return slices.Compact(addresses)
 }
 
-// addLinks adds the targets of the descriptors of a process that can be read.
-func addLinks(links map[string]bool, pid int) {
+// descriptorsOf returns the descriptors of a process that can be read.
+func descriptorsOf(pid int) (list []descriptor) {
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
 	_ = asOwner(dir, func() error {
 		entries, err := os.ReadDir(dir)
 		for _, entry := range entries {
-			link, _ := os.Readlink(filepath.Join(dir, entry.Name())) // it may have been closed
-			links[link] = true
+			path := filepath.Join(dir, entry.Name())
+			link, failure := os.Readlink(path) // it may have been closed
+			if errors.Is(failure, fs.ErrPermission) {
+				return failure
+			}
+			list = append(list, descriptor{path: path, link: link})
 		}
 		return err
 	})
+	return list
 }
 
 // hasSameListener reports whether the descriptor that the last search has found is still open, which saves another search.
 func (i *instance) hasSameListener() bool {
 	known := i.listener.Load()
-	if known == nil {
-		return false
-	}
+	return known != nil && known.isOpen()
+}
 
+// isOpen reports whether the descriptor is seen to have its link.
+func (d descriptor) isOpen() bool {
 	var link string
-	_ = asOwner(known.path, func() (err error) { // without a link, the caller searches
-		link, err = os.Readlink(known.path)
+	_ = asOwner(d.path, func() (err error) { // without a link, the caller searches
+		link, err = os.Readlink(d.path)
 		return err
 	})
-	return link == known.link
+	return link == d.link
 }
 
 // foreignListeners returns the sockets that accept connections to the instance's address, if it certainly has none of them.

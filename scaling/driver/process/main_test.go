@@ -80,6 +80,8 @@ func beInstance(mode string, args []string) int {
 			_ = child.Wait()
 		}
 		return 0
+	case "call", "child-calls":
+		return beCaller(mode, args[0])
 	case "family":
 		haveChildren(args)
 	case "spam":

@@ -181,7 +181,7 @@ const TABLE = [
   ['secret_rolled_back', here(link('Secrets', '/ui/secrets'), onGroup(restart))],
   ['metric_missing growth_useless group_at_max group_flapping shard_limit sticky_load', here(link('Policies', '/ui/groups/SUBJECT/policies'))],
   ['node_cannot_run', elsewhere(MACHINE, instances)],
-  ['link_missing shard_route_broken', here(editGroup)],
+  ['link_missing caller_unlinked shard_route_broken', here(editGroup)],
   ['owners_lack_storage', here(onGroup(restart))],
   ['alarms_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
   ['tasks_failing closing_turns_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],

@@ -1,0 +1,153 @@
+package internalport_test
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/internalport"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// oneCaller is a driver whose instance makes every connection.
+type oneCaller struct {
+	driver.Driver
+	id string
+}
+
+var _ driver.CallerFinder = oneCaller{}
+
+func (d oneCaller) FindCaller(context.Context, netip.AddrPort, netip.AddrPort, func(string) bool) string {
+	return d.id
+}
+
+// withCallers has the internal service store-db, which shop links. Each group has the instance GROUP-1.
+func withCallers(level int) *fsmtest.Cluster {
+	c := fsmtest.New()
+	c.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: level})
+	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}, PrivateInstances: new(true)}})
+	c.Template()
+
+	service := &fsm.Service{Internal: &fsm.InternalListener{Port: dbPort}}
+	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "store-db", Template: "web", MaxSize: 1, Project: "store", Service: service}})
+	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "shop", Driver: "process", Command: fsm.SampleCommand, Links: []fsm.Link{{Group: "store-db"}}}})
+	c.Must(
+		fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "shop", MaxSize: 1}},
+		fsm.PutGroup{Group: fsm.Group{Name: "store-api", Template: "web", MaxSize: 1, Project: "store"}},
+		fsm.PutGroup{Group: fsm.Group{Name: "blog", Template: "web", MaxSize: 1}},
+		fsm.PutGroup{Group: fsm.Group{Name: "docs-wiki", Template: "web", MaxSize: 1, Project: "docs"}},
+	)
+	for _, group := range []string{"store-db", "shop", "store-api", "blog", "docs-wiki"} {
+		c.Must(fsm.LaunchInstances{Group: group, Term: fsmtest.Term, Launches: []fsm.Launch{{ID: group + "-1", Node: "n1"}}})
+	}
+
+	for _, group := range []string{"shop", "blog"} {
+		c.Must(fsm.StartRun{Group: group, Command: []string{"/migrate"}})
+		c.Must(fsm.PlaceRun{Group: group, Run: 1, Term: fsmtest.Term, ID: group + "-run", Node: "n1"})
+	}
+	return c
+}
+
+func newCallers(c *fsmtest.Cluster, own string, neighbors func(context.Context) string) *internalport.Callers {
+	return internalport.NewCallers(internalport.CallersConfig{
+		State: c.State, Drivers: []driver.Driver{oneCaller{id: own}}, Log: slog.New(slog.DiscardHandler),
+		AskNeighbors: func(ctx context.Context, _ string, _, _ netip.AddrPort) string { return neighbors(ctx) },
+	})
+}
+
+func refusedByDB(t *testing.T, c *internalport.Callers) (group string) {
+	return c.Refused(t.Context(), "store-db", netip.AddrPort{}, netip.AddrPort{})
+}
+
+func TestWhomAServiceRefuses(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, neighbors string
+		isUpgrading    bool
+		want           string
+	}{
+		"its own group":              {own: "store-db-1"},
+		"a linked instance":          {own: "shop-1", neighbors: "blog-1"},
+		"a linked run":               {own: "shop-run"},
+		"a member of its project":    {own: "store-api-1"},
+		"no instance":                {},
+		"one that the state lacks":   {own: "blog-2"},
+		"no link":                    {own: "blog-1", want: "blog"},
+		"a run without a link":       {own: "blog-run", want: "blog"},
+		"another project":            {own: "docs-wiki-1", want: "docs-wiki"},
+		"a neighbor's, with no link": {neighbors: "blog-1", want: "blog"},
+		"a neighbor's, with a link":  {neighbors: "shop-1"},
+		"no link, in an upgrade":     {own: "blog-1", isUpgrading: true},
+	} {
+		level := fsm.LevelDefaults
+		if c.isUpgrading {
+			level--
+		}
+
+		callers := newCallers(withCallers(level), c.own, func(context.Context) string { return c.neighbors })
+		if got := refusedByDB(t, callers); got != c.want {
+			t.Errorf("%s: refused %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestACallerIsAdmittedWhenTheSearchTakesTooLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		frozen := func(ctx context.Context) string {
+			<-ctx.Done()
+			return ""
+		}
+
+		callers, began := newCallers(withCallers(fsm.NewestLevel), "", frozen), time.Now()
+		if got := refusedByDB(t, callers); got != "" || time.Since(began) != time.Second {
+			t.Errorf("refused %q after %s", got, time.Since(began))
+		}
+	})
+}
+
+func TestARefusalIsReportedForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		callers := newCallers(withCallers(fsm.NewestLevel), "blog-1", nil)
+		refusedByDB(t, callers)
+
+		synctest.Sleep(9 * time.Minute)
+		if got := callers.Refusals(); len(got) != 1 || !slices.Equal(got["blog"], []string{"store-db"}) {
+			t.Errorf("got %v", got)
+		}
+
+		synctest.Sleep(time.Minute)
+		if got := callers.Refusals(); len(got) > 0 {
+			t.Errorf("still reports %v", got)
+		}
+	})
+}
+
+func TestALinkAddressIsHandedOutOnlyWhereItWorks(t *testing.T) {
+	addr, hasLinkAddr := routing.LinkAddr(internalLoopback, dbPort)
+	if !hasLinkAddr {
+		t.Skip("needs Linux")
+	}
+
+	loopback, open := internalLoopback.String(), map[netip.Addr]string{addr: "lo"}
+	for name, c := range map[string]struct {
+		level      int
+		open       map[netip.Addr]string
+		host, want string
+	}{
+		"a process":     {fsm.LevelDefaults, open, loopback, addr.String()},
+		"a container":   {fsm.LevelDefaults, open, "192.0.2.1", "192.0.2.1"},
+		"a closed port": {fsm.LevelDefaults, nil, loopback, loopback},
+		"an upgrade":    {fsm.LevelDefaults - 1, open, loopback, loopback},
+	} {
+		ports := newPorts("n1", &linkedCluster{Cluster: withCallers(c.level)}, &bridgeHost{bridges: c.open})
+		if got := ports.LinkHost(c.host, dbPort); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
