@@ -49,9 +49,14 @@ func (l Link) Variables(to *InternalListener) []string {
 	return names
 }
 
-// LinkVariables returns the variables of a template's links, for an instance that reaches each internal listener at the
-// IP address that hostOf returns for it. It returns an error if this state lacks one of the services.
-func (s *State) LinkVariables(t *Template, hostOf func(*InternalListener) string) (map[string]string, error) {
+// LinkVariables returns the variables of a template's links, for an instance that reaches its node's internal listeners
+// at host, an IP address. It returns an error if this state lacks one of the services.
+func (s *State) LinkVariables(t *Template, host string) (map[string]string, error) {
+	urlHost := host
+	if strings.Contains(host, ":") {
+		urlHost = "[" + host + "]"
+	}
+
 	variables := map[string]string{}
 	for _, l := range t.Links {
 		g, err := s.linkedGroup(t, l)
@@ -59,12 +64,7 @@ func (s *State) LinkVariables(t *Template, hostOf func(*InternalListener) string
 			return nil, err
 		}
 
-		host, port := hostOf(g.Service.Internal), strconv.Itoa(g.Service.Internal.Port)
-		urlHost := host
-		if strings.Contains(host, ":") {
-			urlHost = "[" + host + "]"
-		}
-
+		port := strconv.Itoa(g.Service.Internal.Port)
 		variables[l.Prefix()+hostSuffix] = host
 		variables[l.Prefix()+portSuffix] = port
 		if g.Service.Internal.protocol() == ProtocolHTTP {

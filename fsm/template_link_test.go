@@ -28,13 +28,13 @@ func TestLinkVariables(t *testing.T) {
 	shop := linking("shop", "api", "db=PG").Template
 	for host, url := range map[string]string{"127.0.0.1": "http://127.0.0.1:17000", "::1": "http://[::1]:17000"} {
 		want := map[string]string{"API_HOST": host, "API_PORT": "17000", "API_URL": url, "PG_HOST": host, "PG_PORT": "5432"}
-		got, err := s.LinkVariables(&shop, func(*fsm.InternalListener) string { return host })
+		got, err := s.LinkVariables(&shop, host)
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("at %s: %v, %v", host, got, err)
 		}
 	}
 
-	if got, err := fsm.NewState().LinkVariables(&shop, func(*fsm.InternalListener) string { return "127.0.0.1" }); err == nil {
+	if got, err := fsm.NewState().LinkVariables(&shop, "127.0.0.1"); err == nil {
 		t.Errorf("an empty state returns %v", got)
 	}
 }

@@ -128,26 +128,19 @@ func TestARefusalIsReportedForAWhile(t *testing.T) {
 	})
 }
 
-func TestALinkAddressIsHandedOutOnlyWhereItWorks(t *testing.T) {
-	addr, hasLinkAddr := routing.LinkAddr(internalLoopback, dbPort)
-	if !hasLinkAddr {
+func TestRelaysUseTheirOwnAddressWhereItIsOpen(t *testing.T) {
+	addr, hasRelayAddr := routing.RelayAddr(internalLoopback)
+	if !hasRelayAddr {
 		t.Skip("needs Linux")
 	}
 
-	loopback, open := internalLoopback.String(), map[netip.Addr]string{addr: "lo"}
-	for name, c := range map[string]struct {
-		level      int
-		open       map[netip.Addr]string
-		host, want string
-	}{
-		"a process":     {fsm.LevelDefaults, open, loopback, addr.String()},
-		"a container":   {fsm.LevelDefaults, open, "192.0.2.1", "192.0.2.1"},
-		"a closed port": {fsm.LevelDefaults, nil, loopback, loopback},
-		"an upgrade":    {fsm.LevelDefaults - 1, open, loopback, loopback},
+	for want, open := range map[netip.Addr]map[netip.Addr]string{
+		addr:             {internalLoopback: "lo", addr: "lo"},
+		internalLoopback: {internalLoopback: "lo"},
 	} {
-		ports := newPorts("n1", &linkedCluster{Cluster: withCallers(c.level)}, &bridgeHost{bridges: c.open})
-		if got := ports.LinkHost(c.host, dbPort); got != c.want {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		ports := newPorts("n1", &linkedCluster{Cluster: withCallers(fsm.NewestLevel)}, &bridgeHost{bridges: open})
+		if got := ports.Address(t.Context(), dbPort); got != netip.AddrPortFrom(want, dbPort).String() {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

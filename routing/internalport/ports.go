@@ -138,27 +138,18 @@ func (p *Ports) Check(ctx context.Context, host string, port int) error {
 	return errors.New(cmp.Or(problem, "the proxy has not opened it"))
 }
 
-// LinkHost implements [agent.InternalPorts]. It returns the port's [routing.LinkAddr] in place of the node's loopback
-// address, if the proxy listens there.
-func (p *Ports) LinkHost(host string, port int) string {
-	if p.cfg.State().Level() < fsm.LevelDefaults { // the node may be rolled back to a release that does not listen there
-		return host
-	}
-
-	addr, hasLinkAddr := routing.LinkAddr(p.cfg.Loopback, port)
-	if host != p.cfg.Loopback.String() || !hasLinkAddr || !p.cfg.Proxy.InternalPortOpen(addr, port) {
-		return host
-	}
-	return addr.String()
-}
-
 // Address returns where the node's relays reach an internal port, or "" if that is not open.
 func (p *Ports) Address(ctx context.Context, port int) string {
+	addr, hasRelayAddr := routing.RelayAddr(p.cfg.Loopback)
+	if hasRelayAddr && p.cfg.Proxy.InternalPortOpen(addr, port) {
+		return net.JoinHostPort(addr.String(), strconv.Itoa(port))
+	}
+
 	host := p.cfg.Loopback.String()
 	if p.Check(ctx, host, port) != nil {
 		return ""
 	}
-	return net.JoinHostPort(p.LinkHost(host, port), strconv.Itoa(port))
+	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
 // PortErrors returns the ports that clients cannot reach, each with the reason. It leaves out an internal port that is open on loopback, and that

@@ -41,8 +41,8 @@ type endpoint struct {
 	device string // of a bridge
 	// deviceIndex changes when a bridge is created anew: a socket stays bound to the old one.
 	deviceIndex int
-	// isLink is true at a [routing.LinkAddr], where every caller is admitted.
-	isLink bool
+	// isForRelays is true at the [routing.RelayAddr], where every caller is admitted.
+	isForRelays bool
 }
 
 // listener accepts connections on one port.

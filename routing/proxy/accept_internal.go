@@ -59,7 +59,7 @@ func (p *Proxy) CloseBridge(addr netip.Addr, device string) {
 }
 
 // InternalPortOpen reports whether the proxy listens on the port of an internal service, or of durable keys, at an
-// address: [Config].InternalAddr, a link address, or that of a bridge. A service that has given up the port of durable keys does not
+// address: [Config].InternalAddr, the address for relays, or that of a bridge. A service that has given up the port of durable keys does not
 // count there, although its listener is open until the next plan: an owner would send it its token.
 func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {
 	s := p.ports
@@ -131,8 +131,8 @@ func (s *ports) internalEndpoints(pl *plan) (list []endpoint) {
 			list = append(list, e)
 		}
 
-		if addr, hasLinkAddr := routing.LinkAddr(s.loopback, service.Port); hasLinkAddr {
-			list = append(list, endpoint{kind: kindInternal, port: service.Port, protocol: service.Protocol, group: service.Group, addr: addr, isLink: true})
+		if addr, hasRelayAddr := routing.RelayAddr(s.loopback); hasRelayAddr {
+			list = append(list, endpoint{kind: kindInternal, port: service.Port, protocol: service.Protocol, group: service.Group, addr: addr, isForRelays: true})
 		}
 	}
 	if !hasKeys {

@@ -18,7 +18,7 @@ type Callers interface {
 
 // checkCaller notes whether an internal service refuses a new connection. An open connection is not checked again.
 func (c *conn) checkCaller() {
-	if c.at.kind != kindInternal || c.at.isLink || c.p.cfg.Callers == nil {
+	if c.at.kind != kindInternal || c.at.isForRelays || c.p.cfg.Callers == nil {
 		return
 	}
 	c.unlinked = c.p.cfg.Callers.Refused(c.p.life, c.at.group, addrPortOf(c.nc.RemoteAddr()), addrPortOf(c.local))

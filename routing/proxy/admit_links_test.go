@@ -65,10 +65,10 @@ func TestAnUnlinkedConnectionReachesNoInstance(t *testing.T) {
 	}
 }
 
-func TestALinkAddressNeedsNoLookup(t *testing.T) {
+func TestARelayNeedsNoLookup(t *testing.T) {
 	port, _ := tcpPort(t)
-	addr, hasLinkAddr := routing.LinkAddr(loopback, port)
-	if !hasLinkAddr {
+	addr, hasRelayAddr := routing.RelayAddr(loopback)
+	if !hasRelayAddr {
 		t.Skip("needs Linux")
 	}
 

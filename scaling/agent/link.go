@@ -30,8 +30,6 @@ type InternalPorts interface {
 	Host(ctx context.Context, t *fsm.Template) (string, error)
 	// Check returns an error while a port is not open at an address that Host has returned.
 	Check(ctx context.Context, host string, port int) error
-	// LinkHost returns the IP address that a link to a TCP service hands out, given the address that Host has returned.
-	LinkHost(host string, port int) string
 }
 
 // awaitLinks returns the variables of a template's links, once the state has each linked service and its
@@ -127,11 +125,13 @@ func serviceAt(s *fsm.State, port int) string {
 // linkVariables returns the variables of a template's links, or what they lack now. A closed port is the node's fault.
 func (a *Agent) linkVariables(ctx context.Context, t *fsm.Template, host string) (map[string]string, error) {
 	s := a.cfg.Cluster.State()
+	variables, err := s.LinkVariables(t, host)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, link := range t.Links {
-		g, exists := s.Groups.Get(link.Group)
-		if !exists || !g.Service.IsInternal() {
-			break // LinkVariables reports it
-		}
+		g, _ := s.Groups.Get(link.Group) // LinkVariables has found it, with an internal service
 		port := g.Service.Internal.Port
 
 		err := a.cfg.InternalPorts.Check(ctx, host, port)
@@ -139,14 +139,7 @@ func (a *Agent) linkVariables(ctx context.Context, t *fsm.Template, host string)
 			return nil, fsm.Errorf(fsm.Unavailable, "node", a.cfg.Node, "does not listen on %s port %d for group %s: %v", host, port, link.Group, err)
 		}
 	}
-
-	// LinkHost comes after the checks, because the proxy opens all addresses of a port at once.
-	return s.LinkVariables(t, func(l *fsm.InternalListener) string {
-		if l.Protocol != fsm.ProtocolTCP { // the host is in each request: a service may check it, and NO_PROXY may list it
-			return host
-		}
-		return a.cfg.InternalPorts.LinkHost(host, l.Port)
-	})
+	return variables, nil
 }
 
 // withLinks gives the instance the variables of its links.

@@ -31,8 +31,6 @@ func (p *internalPorts) Check(_ context.Context, _ string, port int) error {
 	return p.closed[port]
 }
 
-func (*internalPorts) LinkHost(string, int) string { return "127.21.56.9" }
-
 func (p *internalPorts) open(port int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +88,7 @@ func TestInstancesAndRunsGetTheirLinks(t *testing.T) {
 		w.pass(time.Second)
 
 		want := map[string]string{
-			"A": "1", "API_HOST": "127.0.0.9", "API_PORT": "17001", "API_URL": "http://127.0.0.9:17001", "PG_HOST": "127.21.56.9", "PG_PORT": "5432",
+			"A": "1", "API_HOST": "127.0.0.9", "API_PORT": "17001", "API_URL": "http://127.0.0.9:17001", "PG_HOST": "127.0.0.9", "PG_PORT": "5432",
 		}
 		for _, id := range []string{"i1", "r1"} {
 			got := maps.Clone(w.environment(id))

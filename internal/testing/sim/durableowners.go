@@ -42,8 +42,6 @@ func (p openPorts) Host(context.Context, *fsm.Template) (string, error) { return
 
 func (openPorts) Check(context.Context, string, int) error { return nil }
 
-func (openPorts) LinkHost(host string, _ int) string { return host }
-
 // keyRouter finds the owners of keys for the proxy of one process. It routes by its node's state, however old that is.
 type keyRouter struct {
 	m     *machine
