@@ -10,9 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
@@ -24,7 +22,8 @@ const maxRecentCallers = 128
 // process's lineage, which its children, checks and consoles have too.
 func (d *Driver) FindCaller(ctx context.Context, from, to netip.AddrPort, isSuspect func(id string) bool) (id string) {
 	isLocal := from.Addr().IsLoopback() || from.Addr() == to.Addr()
-	if !isLocal {
+	ids := d.idsByLineage()
+	if !isLocal || !slices.ContainsFunc(slices.Collect(maps.Values(ids)), isSuspect) {
 		return ""
 	}
 
@@ -39,10 +38,9 @@ func (d *Driver) FindCaller(ctx context.Context, from, to netip.AddrPort, isSusp
 	}
 
 	link := fmt.Sprintf("socket:[%d]", owner.Inode)
-	ids := d.idsByLineage()
 	found, isFound := d.callers.findRecent(link)
-	if !isFound && slices.ContainsFunc(slices.Collect(maps.Values(ids)), isSuspect) {
-		found, isFound = d.callers.search(ctx, link, d.idsByLineage)
+	if !isFound {
+		found, isFound = d.callers.search(ctx, link, ids)
 	}
 
 	// Between fork and exec, a process of an instance has copies of the node's own sockets.
@@ -87,14 +85,8 @@ type callers struct {
 	// recent has the last callers, newest first. A program that connects for each request tends to reuse its descriptor.
 	recent []holder
 
-	// searching admits one search at a time, and guards sockets and lastComplete.
+	// searching admits one search at a time, which leaves the other processors to the proxy.
 	searching chan struct{}
-	// searches counts the searches that have begun.
-	searches atomic.Uint64
-	// sockets are those that the last search has seen, by link. They serve the connections that have waited for it.
-	sockets map[string]holder
-	// lastComplete is the number of the last search if that has read all processes, or else 0.
-	lastComplete uint64
 }
 
 func newCallers() *callers { return &callers{searching: make(chan struct{}, 1)} }
@@ -123,8 +115,7 @@ func (c *callers) remember(h holder) {
 }
 
 // search reads the descriptors of the instances' processes until it finds a socket, beginning with the recent callers.
-func (c *callers) search(ctx context.Context, link string, idsByLineage func() map[uint64]string) (holder, bool) {
-	earlier := c.searches.Load()
+func (c *callers) search(ctx context.Context, link string, ids map[uint64]string) (holder, bool) {
 	select {
 	case c.searching <- struct{}{}:
 		defer func() { <-c.searching }()
@@ -132,26 +123,20 @@ func (c *callers) search(ctx context.Context, link string, idsByLineage func() m
 		return holder{}, false
 	}
 
-	if h, isFound := c.sockets[link]; isFound || c.lastComplete > earlier {
-		return h, isFound
-	}
-
-	number := c.searches.Add(1)
-	c.sockets, c.lastComplete = map[string]holder{}, 0
-	ids := idsByLineage() // a connection that has waited may be from a newer instance
 	for pid := range c.candidates {
 		if ctx.Err() != nil {
-			return holder{}, false
+			break
 		}
-		if ids[lockLimit(pid)] != "" {
-			addSockets(c.sockets, pid)
+		if ids[lockLimit(pid)] == "" {
+			continue
 		}
-		if h, isFound := c.sockets[link]; isFound {
-			return h, true
+
+		for _, found := range descriptorsOf(pid) {
+			if found.link == link {
+				return holder{pid: pid, fd: filepath.Base(found.path)}, true
+			}
 		}
 	}
-
-	c.lastComplete = number
 	return holder{}, false
 }
 
@@ -169,15 +154,6 @@ func (c *callers) candidates(yield func(pid int) bool) {
 	for _, pid := range slices.Backward(pids()) {
 		if !tried[pid] && !yield(pid) {
 			return
-		}
-	}
-}
-
-// addSockets adds the sockets of a process, if its descriptors can be read.
-func addSockets(sockets map[string]holder, pid int) {
-	for _, found := range descriptorsOf(pid) {
-		if strings.HasPrefix(found.link, "socket:") {
-			sockets[found.link] = holder{pid: pid, fd: filepath.Base(found.path)}
 		}
 	}
 }
