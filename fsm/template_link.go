@@ -222,13 +222,12 @@ func (s *State) usesLink(g *Group, service string) bool {
 
 // ServiceAdmits reports whether an internal service admits the instances and runs of a group: its own, those of its
 // project, and those of a group that uses a link to it. It is true if this state, which may be old, lacks either group.
+// Nodes enforce the rule from [LevelDefaults] on, and only report it before.
 func (s *State) ServiceAdmits(service, group string) bool {
 	to, hasService := s.Groups.Get(service)
 	from, hasGroup := s.Groups.Get(group)
 
 	switch {
-	case s.Level() < LevelDefaults: // a node of an earlier release would admit it
-		return true
 	case !hasService || !hasGroup || !to.Service.IsInternal():
 		return true
 	case group == service:
@@ -239,7 +238,7 @@ func (s *State) ServiceAdmits(service, group string) bool {
 	return s.usesLink(from, service)
 }
 
-// RefusedGroup returns the group of an instance or a run if an internal service refuses its connections, or else "".
+// RefusedGroup returns the group of an instance or a run if [State.ServiceAdmits] rules out its connections, or else "".
 func (s *State) RefusedGroup(service, id string) string {
 	i, err := s.InstanceOrRun(id)
 	if err != nil {

@@ -23,14 +23,16 @@ type cluster struct {
 	traffic func(node string) diagnosis.Sample
 }
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T) *cluster { return newClusterAt(t, fsm.NewestLevel) }
+
+func newClusterAt(t *testing.T, level int) *cluster {
 	c := &cluster{Cluster: fsmtest.New(), t: t}
 	c.in = diagnosis.Input{Node: "n1", Now: time.Date(2100, 1, 2, 12, 0, 0, 0, time.UTC)}
 	c.in.Cluster = client.ClusterStatus{Leader: "n1", Term: 1, Quorum: client.Quorum{Voters: 3, Healthy: 3, CanLose: 1}}
 	c.in.Reports = map[string]diagnosis.Report{}
 	c.Clock = func() time.Time { return c.in.Now }
 
-	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.addNode(name)
 	}

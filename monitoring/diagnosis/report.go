@@ -47,7 +47,7 @@ type Report struct {
 	FullPools []FullPool `json:"fullPools,omitempty"`
 	// RefusingLogins are the groups at which the node has lately refused a first login, because too many waited for bcrypt.
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
-	// Unlinked has, by group, the internal services at which the node has lately refused the group's connections.
+	// Unlinked has, by group, the internal services to which the group has connected without a link.
 	Unlinked map[string][]string `json:"unlinked,omitempty"`
 	// FailingAlarms has, by group, the alarms that the node keeps failing to deliver.
 	FailingAlarms map[string]FailingAlarms `json:"failingAlarms,omitempty"`

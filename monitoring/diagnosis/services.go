@@ -1,6 +1,9 @@
 package diagnosis
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -83,22 +86,32 @@ func linkMissing(d *diagnosis) {
 	}
 }
 
-// callerUnlinked reports a group that an internal service has lately refused, and would refuse again. The group's own
-// log may show only a reset connection.
+// callerUnlinked reports a group that has connected to internal services that do not admit it. The group's own log may
+// show only a reset connection, and nothing during an upgrade.
 func callerUnlinked(d *diagnosis) {
-	for _, n := range d.nodes {
-		r, isRecent := d.recentReport(n.name)
-		if !isRecent {
-			continue
-		}
+	outcome := "is refused"
+	if d.State.Level() < fsm.LevelDefaults {
+		outcome = fmt.Sprintf("will be refused from feature level %d on", fsm.LevelDefaults)
+	}
 
-		for _, g := range d.groups {
-			for _, service := range r.Unlinked[g.Name] {
-				if !d.State.ServiceAdmits(service, g.Name) {
-					d.report(g.Name, time.Time{}, "point the program at its own service, or add the link: paceline deploy "+g.Name+" --link "+service,
-						"group %s connected to the internal service %s without a link, and was refused", g.Name, service)
-				}
-			}
+	for _, g := range d.groups {
+		services := d.unlinkedServices(g.Name)
+		if len(services) > 0 {
+			hint := "point the program at its own service, or add the link: paceline deploy " + g.Name + " --link " + strings.Join(services, " --link ")
+			d.report(g.Name, time.Time{}, hint, "group %s connected to the internal service %s without a link, and %s",
+				g.Name, strings.Join(services, " and "), outcome)
 		}
 	}
+}
+
+// unlinkedServices returns the services at which a node has noticed a group that they still do not admit, sorted.
+func (d *diagnosis) unlinkedServices(group string) (services []string) {
+	for _, n := range d.nodes {
+		if r, isRecent := d.recentReport(n.name); isRecent {
+			services = append(services, r.Unlinked[group]...)
+		}
+	}
+
+	slices.Sort(services)
+	return slices.DeleteFunc(slices.Compact(services), func(service string) bool { return d.State.ServiceAdmits(service, group) })
 }

@@ -64,6 +64,25 @@ func TestARefusedCallerIsNamedUntilItHasALink(t *testing.T) {
 	contains(t, c.expect("caller_unlinked blog")[0].Hint, "paceline deploy blog --link db")
 }
 
+func TestAnUpgradeAnnouncesTheRefusalOfACaller(t *testing.T) {
+	for level, want := range map[int]string{fsm.LevelDefaults - 1: "will be refused from feature level 17 on", fsm.LevelDefaults: "is refused"} {
+		c := newClusterAt(t, level)
+		c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+		c.Group("cache", &fsm.Service{Internal: &fsm.InternalListener{}})
+		c.Group("blog", nil)
+
+		for node, services := range map[string][]string{"n1": {"db"}, "n2": {"cache", "db"}} {
+			r := c.in.Reports[node]
+			r.Unlinked = map[string][]string{"blog": services}
+			c.in.Reports[node] = r
+		}
+
+		found := c.expect("caller_unlinked blog")[0]
+		contains(t, found.Message, want)
+		contains(t, found.Hint, "paceline deploy blog --link cache --link db")
+	}
+}
+
 func TestMissingReportsOfNodesWithoutTheSharedListener(t *testing.T) {
 	c := newCluster(t)
 	c.Node(fsm.Node{Name: "n2", HTTPS: "n2:443"})

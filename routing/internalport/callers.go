@@ -3,7 +3,6 @@ package internalport
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -16,9 +15,10 @@ import (
 const (
 	// lookupTimeout bounds the search for a caller, after which it is admitted.
 	lookupTimeout = time.Second
-	// refusalLife is how long a refusal is reported, and refusalLogEvery the time between two log lines about it.
-	refusalLife     = 10 * time.Minute
-	refusalLogEvery = time.Minute
+	// maxLookups bounds the searches that run or wait. Further callers are admitted at once.
+	maxLookups = 256
+	// refusalLife is how long a refusal is reported.
+	refusalLife = 10 * time.Minute
 	// maxRefusals bounds the pairs of a group and a service that are remembered.
 	maxRefusals = 256
 )
@@ -37,6 +37,8 @@ type CallersConfig struct {
 // It stops accidents, not attacks: a caller that it cannot identify is admitted.
 type Callers struct {
 	cfg CallersConfig
+	// lookups has an element for each search.
+	lookups chan struct{}
 
 	mu       sync.Mutex
 	refusals map[missingLink]refusal
@@ -45,34 +47,43 @@ type Callers struct {
 // missingLink is a group that has connected to a service without a link.
 type missingLink struct{ group, service string }
 
-// refusal says when a missing link was last noticed, and last logged.
-type refusal struct{ at, loggedAt time.Time }
+// refusal says when a missing link was last noticed, and which release the group had then.
+type refusal struct {
+	at      time.Time
+	release fsm.Release
+}
 
 // NewCallers returns the check of a node.
 func NewCallers(cfg CallersConfig) *Callers {
-	return &Callers{cfg: cfg, refusals: map[missingLink]refusal{}}
+	return &Callers{cfg: cfg, lookups: make(chan struct{}, maxLookups), refusals: map[missingLink]refusal{}}
 }
 
 // Refused returns the group of the instance that has connected to an internal service if that refuses it, or else "".
+// Below [fsm.LevelDefaults] it only reports the group, so that its link can be added before the level rises.
 func (c *Callers) Refused(ctx context.Context, service string, from, to netip.AddrPort) (group string) {
-	if c.cfg.State().Level() < fsm.LevelDefaults {
-		return ""
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	id := c.Find(ctx, service, from, to)
-	if id == "" {
-		id = c.cfg.AskNeighbors(ctx, service, from, to)
-	}
+	id := c.lookUp(ctx, func(ctx context.Context) string {
+		if own := c.findOwn(ctx, service, from, to); own != "" {
+			return own
+		}
+		return c.cfg.AskNeighbors(ctx, service, from, to)
+	})
 	if id == "" {
 		return ""
 	}
 
-	group = c.cfg.State().RefusedGroup(service, id)
-	if group != "" && c.remember(missingLink{group: group, service: service}) {
-		c.cfg.Log.Warn("refused a connection to an internal service", "group", group, "instance", id, "service", service,
-			"fix", "point the program at its own service, or run: paceline deploy "+group+" --link "+service)
+	s := c.cfg.State()
+	group = s.RefusedGroup(service, id)
+	if group == "" {
+		return ""
+	}
+
+	isEnforced := s.Level() >= fsm.LevelDefaults
+	if c.remember(s, missingLink{group: group, service: service}) {
+		c.cfg.Log.Warn("an instance connected to an internal service without a link", "group", group, "instance", id, "service", service,
+			"refused", isEnforced, "fix", "point the program at its own service, or run: paceline deploy "+group+" --link "+service)
+	}
+	if !isEnforced {
+		return ""
 	}
 	return group
 }
@@ -80,6 +91,24 @@ func (c *Callers) Refused(ctx context.Context, service string, from, to netip.Ad
 // Find returns the instance or run of this node that has connected to an internal service, or "". It may overlook one
 // that the service admits.
 func (c *Callers) Find(ctx context.Context, service string, from, to netip.AddrPort) (id string) {
+	return c.lookUp(ctx, func(ctx context.Context) string { return c.findOwn(ctx, service, from, to) })
+}
+
+// lookUp runs a search within lookupTimeout and maxLookups.
+func (c *Callers) lookUp(ctx context.Context, search func(context.Context) string) (id string) {
+	select {
+	case c.lookups <- struct{}{}:
+		defer func() { <-c.lookups }()
+	default:
+		return ""
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	return search(ctx)
+}
+
+func (c *Callers) findOwn(ctx context.Context, service string, from, to netip.AddrPort) (id string) {
 	s := c.cfg.State()
 	isRefused := func(id string) bool { return s.RefusedGroup(service, id) != "" }
 
@@ -95,41 +124,46 @@ func (c *Callers) Find(ctx context.Context, service string, from, to netip.AddrP
 	return ""
 }
 
-// remember notes a refusal, and reports whether to log it.
-func (c *Callers) remember(link missingLink) (shouldLog bool) {
+// remember notes a refusal, and reports whether it is new.
+func (c *Callers) remember(s *fsm.State, link missingLink) (isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forgetExpired()
 
-	r, isKnown := c.refusals[link]
+	_, isKnown := c.refusals[link]
 	if !isKnown && len(c.refusals) >= maxRefusals {
 		return false
 	}
-
-	r.at = time.Now()
-	shouldLog = !isKnown || r.at.Sub(r.loggedAt) >= refusalLogEvery
-	if shouldLog {
-		r.loggedAt = r.at
-	}
-	c.refusals[link] = r
-	return shouldLog
+	c.refusals[link] = refusal{at: time.Now(), release: releaseOf(s, link.group)}
+	return !isKnown
 }
 
-// Refusals returns, by group, the sorted services that have lately refused it.
+// Refusals forgets the old refusals, and returns the services of the others by group.
+//
+// Below [fsm.LevelDefaults], one stays until its group is deployed again: an admitted pool may never connect a second time.
 func (c *Callers) Refusals() map[string][]string {
+	s := c.cfg.State()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forgetExpired()
 
 	services := map[string][]string{}
-	for link := range c.refusals {
+	for link, r := range c.refusals {
+		isPending := s.Level() < fsm.LevelDefaults && r.release == releaseOf(s, link.group)
+		if !isPending && time.Since(r.at) >= refusalLife {
+			delete(c.refusals, link)
+			continue
+		}
+
 		services[link.group] = append(services[link.group], link.service)
 		slices.Sort(services[link.group])
 	}
 	return services
 }
 
-// forgetExpired drops the old refusals. c.mu is held.
-func (c *Callers) forgetExpired() {
-	maps.DeleteFunc(c.refusals, func(_ missingLink, r refusal) bool { return time.Since(r.at) >= refusalLife })
+// releaseOf returns what a group launches, or the zero value if there is no such group.
+func releaseOf(s *fsm.State, group string) fsm.Release {
+	g, exists := s.Groups.Get(group)
+	if !exists {
+		return fsm.Release{}
+	}
+	return g.Release()
 }

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,6 +126,50 @@ func TestARefusalIsReportedForAWhile(t *testing.T) {
 		synctest.Sleep(time.Minute)
 		if got := callers.Refusals(); len(got) > 0 {
 			t.Errorf("still reports %v", got)
+		}
+	})
+}
+
+func TestAnUpgradeReportsACallerUntilItIsDeployedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withCallers(fsm.LevelDefaults - 1)
+		callers := newCallers(c, "blog-1", nil)
+		refused := refusedByDB(t, callers)
+
+		synctest.Sleep(48 * time.Hour)
+		if got := callers.Refusals(); refused != "" || !slices.Equal(got["blog"], []string{"store-db"}) {
+			t.Errorf("refused %q, and reports %v", refused, got)
+		}
+
+		c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Args: []string{"fixed"}}})
+		c.Must(fsm.PutGroup{Group: fsm.Group{Name: "blog", Template: "web", Version: 2, MaxSize: 1}})
+		if got := callers.Refusals(); len(got) > 0 {
+			t.Errorf("still reports %v", got)
+		}
+	})
+}
+
+func TestLookupsDoNotPileUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var waiting atomic.Int64
+		slow := func(ctx context.Context) string {
+			waiting.Add(1)
+			<-ctx.Done()
+			return "blog-1"
+		}
+		callers := newCallers(withCallers(fsm.NewestLevel), "", slow)
+
+		var wg sync.WaitGroup
+		for range 1000 {
+			wg.Go(func() { refusedByDB(t, callers) })
+		}
+		wg.Wait()
+
+		if n := waiting.Load(); n != 256 {
+			t.Errorf("%d lookups have waited", n)
+		}
+		if got := refusedByDB(t, callers); got != "blog" {
+			t.Errorf("a later lookup has refused %q", got)
 		}
 	})
 }

@@ -17,6 +17,7 @@ type Callers interface {
 }
 
 // checkCaller notes whether an internal service refuses a new connection. An open connection is not checked again.
+// It can wait, so it runs in the connection's goroutine, and never in the accept loop.
 func (c *conn) checkCaller() {
 	if c.at.kind != kindInternal || c.at.isForRelays || c.p.cfg.Callers == nil {
 		return

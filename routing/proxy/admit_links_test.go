@@ -65,6 +65,33 @@ func TestAnUnlinkedConnectionReachesNoInstance(t *testing.T) {
 	}
 }
 
+// firstHangs admits every caller, but the first lookup waits until it is released.
+type firstHangs struct {
+	hasBegun       atomic.Bool
+	begun, release chan struct{}
+}
+
+func (f *firstHangs) Refused(context.Context, string, netip.AddrPort, netip.AddrPort) string {
+	if !f.hasBegun.Swap(true) {
+		close(f.begun)
+		<-f.release
+	}
+	return ""
+}
+
+func TestALookupDelaysOnlyItsOwnConnection(t *testing.T) {
+	port, addr := tcpPort(t)
+	callers := &firstHangs{begun: make(chan struct{}), release: make(chan struct{})}
+	defer close(callers.release)
+	s := newSite(t, internalService(port, ""), withConfig(func(c *proxy.Config) { c.Callers = callers }))
+	s.script("i1", answers(ok))
+	s.awaitInternal(port)
+
+	dial(t, addr)
+	<-callers.begun
+	dial(t, addr).ask(getAt("web", "/")).want(t, 200, "ok")
+}
+
 func TestARelayNeedsNoLookup(t *testing.T) {
 	port, _ := tcpPort(t)
 	addr, hasRelayAddr := routing.RelayAddr(loopback)
