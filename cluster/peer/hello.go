@@ -302,7 +302,7 @@ func (p *Port) dial(ctx, connect context.Context, r route, node string, kind Kin
 	if err != nil {
 		return nil, err
 	}
-	if kind == calls || kind == tunnel {
+	if kind == calls || kind == tunnel || kind == Session {
 		socket.ResetOnClose(raw) // a request that was given up must not arrive when the link heals
 	}
 	c := p.conns.track(raw, kind, false)

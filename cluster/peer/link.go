@@ -51,6 +51,7 @@ type link struct {
 	isWatched bool // a goroutine probes it
 	hasFailed bool // traffic has, since the last probe
 	state     linkState
+	session   *Stream // the newest that this node has dialled; nil for none
 }
 
 // linkState sums up the recent probes of a link. The zero value is a link without a known fault.
@@ -213,14 +214,19 @@ func (l *link) needsProbe() bool {
 	return l.isWatched
 }
 
-// record notes the result of a probe, and moves the Bulk lane if its route has changed.
+// record notes the result of a probe, and moves the Bulk lane and the session if their route has changed.
 func (p *Port) record(l *link, result probeResult) linkState {
 	l.mu.Lock()
 	before := l.state
 	after := before.after(result)
 	l.state, l.hasFailed = after, false
 	l.via.Store(&after.via)
+	session := l.session
 	l.mu.Unlock()
+
+	if session != nil && after.via != before.via {
+		session.Discard()
+	}
 
 	switch {
 	case after.isReported && !before.isReported:

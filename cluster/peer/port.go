@@ -29,6 +29,8 @@ const (
 	Gossip Kind = 'g'
 	// Join streams are open to machines that are no members yet.
 	Join Kind = 'j'
+	// Session streams carry a node's connections to another node's instances; see [Port.DialSession].
+	Session Kind = 'i'
 	// calls are streams of requests and replies.
 	calls Kind = 'c'
 	// tunnel streams are relayed to a third node.

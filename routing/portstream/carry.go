@@ -22,19 +22,25 @@ const (
 	lastWordsTime = 15 * time.Second
 )
 
+// stream is what a link needs of the way to another node. Close ends a read and a write that are under way.
+type stream interface {
+	io.ReadWriteCloser
+	SetWriteDeadline(time.Time) error
+}
+
 // link copies bytes between a program's socket and a stream to another node.
 type link struct {
 	socket   *net.TCPConn
 	toSocket *tcpend.Writer
-	stream   net.Conn
+	stream   stream
 	// hasSentMark is set just before the end mark is written, because the other node may close as soon as it has it.
 	hasSentMark atomic.Bool
 }
 
 // newLink makes the socket reset when it is closed, which it also does if the node is killed.
-func newLink(socket *net.TCPConn, stream net.Conn) *link {
+func newLink(socket *net.TCPConn, to stream) *link {
 	_ = socket.SetLinger(0) // or the first read fails too
-	return &link{socket: socket, toSocket: tcpend.NewWriter(socket), stream: stream}
+	return &link{socket: socket, toSocket: tcpend.NewWriter(socket), stream: to}
 }
 
 // carry copies until both directions have ended or ctx ends, and closes both sides.

@@ -99,13 +99,22 @@ func ask(ctx context.Context, stream net.Conn, req request) error {
 // loopbackPair returns the two ends of a new TCP connection. A Unix socket would not do: relays of earlier releases
 // accept only TCP, and only TCP has a reset.
 func loopbackPair(ctx context.Context) (own, other *net.TCPConn, _ error) {
-	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	l, err := listenOnLoopback()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer l.Close() //nolint:errcheck // its connection stays open
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 
+	return pairAt(ctx, l)
+}
+
+func listenOnLoopback() (*net.TCPListener, error) {
+	return net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+}
+
+// pairAt is loopbackPair with a listener that nobody else accepts from meanwhile.
+func pairAt(ctx context.Context, l *net.TCPListener) (own, other *net.TCPConn, _ error) {
 	dialled, err := new(net.Dialer).DialContext(ctx, "tcp4", l.Addr().String())
 	if err != nil {
 		return nil, nil, err

@@ -17,3 +17,9 @@ func (s *Streams) LimitToOne(name string) {
 		}
 	}
 }
+
+// NumCarried returns the number of connections in the node's sessions.
+func (s *Sessions) NumCarried() int64 { return s.carried.Load() }
+
+// CarryOnlyOne lowers their limit to one. It must be called before the first connection.
+func (s *Sessions) CarryOnlyOne() { s.maxCarried = 1 }

@@ -6,6 +6,8 @@
 // A stream begins with a request, one line of JSON. It names an instance and a port, and never an address. The other
 // node sends one byte once the container has accepted, or closes the stream. Frames follow in both directions; see
 // carry.go. ADR 114 has the reasons.
+//
+// [Sessions] carry the same frames to instances with turns, which listen on loopback; see session.go.
 package portstream
 
 import (

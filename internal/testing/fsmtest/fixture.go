@@ -30,6 +30,15 @@ func (c *Cluster) Group(name string, s *fsm.Service) {
 	c.Must(fsm.PutGroup{Group: fsm.Group{Name: name, Template: "web", MaxSize: 1000, Service: s}})
 }
 
+// GroupWithTurns puts a group with durable keys, and a template of the same name that has turns.
+func (c *Cluster) GroupWithTurns(name string) {
+	service := &fsm.Service{Hosts: []string{name + ".test"}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
+	c.Must(
+		fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: fsm.SampleCommand, Turns: true}},
+		fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 1000, Service: service}},
+	)
+}
+
 // Run makes an instance of a group that runs on a node at an address.
 func (c *Cluster) Run(group, id, node, addr string, h fsm.Health) {
 	c.run(fsm.LaunchInstances{Group: group}, id, node, addr, h)
