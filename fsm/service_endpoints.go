@@ -44,6 +44,21 @@ func (i *Instance) Endpoint() (e Endpoint, ok bool) {
 	}, true
 }
 
+// RoutesTurnsThroughNodes reports whether new instances with turns listen on loopback, and other nodes reach any instance
+// with turns through its node's peer port. An old state errs on the safe side: it has no such address either.
+func (s *State) RoutesTurnsThroughNodes() bool { return s.Level() >= LevelDefaults }
+
+// IsReachedThroughNode reports whether only an instance's own node may dial its address.
+func (s *State) IsReachedThroughNode(i *Instance) bool { return i.Turns && s.RoutesTurnsThroughNodes() }
+
+// DirectAddress returns the address at which clients on any machine reach an instance, or "" if there is none.
+func (s *State) DirectAddress(i *Instance) string {
+	if s.IsReachedThroughNode(i) {
+		return ""
+	}
+	return i.Address
+}
+
 // Weight is the share of requests that an instance on the node gets, against
 // 1 for one on a node without [WeightLabel].
 func (n *Node) Weight() int {

@@ -17,9 +17,17 @@ import (
 	"github.com/pacelinehq/paceline/routing/accesslog"
 	"github.com/pacelinehq/paceline/routing/cert/certstore"
 	"github.com/pacelinehq/paceline/routing/internalport"
+	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
+
+// newPeerSessions makes the connections to and from other nodes for instances with turns. They end with the cluster.
+func (n *Node) newPeerSessions() error {
+	n.peerSessions = portstream.NewSessions(n.cfg.Name, n.cluster, n.log)
+	n.cluster.HandleSessions(n.peerSessions.Serve)
+	return nil
+}
 
 // newProxy makes the node's data plane. With --traffic-addr off it still serves HTTPS and internal services.
 func (n *Node) newProxy() error {
@@ -44,7 +52,7 @@ func (n *Node) newProxy() error {
 		Addr: unlessOff(n.cfg.TrafficAddr), HTTPAddr: unlessOff(n.cfg.HTTPAddr), HTTPSAddr: unlessOff(n.cfg.HTTPSAddr), InternalAddr: n.cfg.InternalAddr,
 		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: freeBytesOf(n.cfg.DataDir)},
-		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster,
+		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster, Nodes: n.peerSessions,
 	}
 	if n.env.isOnMachine() {
 		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)

@@ -210,6 +210,10 @@ func (k *picker) settle(o retry.Outcome, status int, took time.Duration) {
 	if k.claim.IsShed() && status == 0 { // which has caused the failure
 		o = retry.ClientGone
 	}
+	if o == retry.LinkLost { // which says nothing about the instance or its version
+		k.step = k.attempts.Next(o, retry.Allowance{})
+		return
+	}
 
 	if status != 0 && k.attempts.Last() == retry.RefusedByOwner {
 		k.t.loads.signal(k.shard.tenure.shard)

@@ -1,6 +1,11 @@
 package proxy
 
-import "github.com/pacelinehq/paceline/fsm"
+import (
+	"errors"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/portstream"
+)
 
 // dispatch takes a request through its stages, and reports whether the client may send another. The stage accept has
 // read its head, by HTTP/1 or HTTP/2. The files of each stage begin with its name.
@@ -43,6 +48,11 @@ func (x *exchange) run() bool {
 		var c *upConn
 		if c, err = x.try(); c != nil {
 			return x.forward(c)
+		}
+		if errors.Is(err, portstream.ErrStopped) { // a client reconnects to this proxy's successor, but gives up after a 503
+			x.err = err
+			x.to.reset()
+			return false
 		}
 	}
 	return x.replyFailure(x.attempts.Last(), err)

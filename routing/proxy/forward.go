@@ -83,7 +83,7 @@ func (x *exchange) forward(c *upConn) bool {
 	if isCancelled && !isGone {
 		x.err = errClientGone
 	}
-	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
+	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && !c.hasLostLink() && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
 		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
 		x.t.compared.recordBrokenBody(&x.picker, x.attemptAt)
 	}

@@ -83,8 +83,9 @@ func (x *exchange) attempt() (*upConn, retry.Outcome, error) {
 	} else {
 		o, err = x.exchangeHeads(c)
 	}
+	o = c.blame(o)
 	x.endWaitForOwner(c, o, err)
-	if o != retry.Answered {
+	if o != retry.Answered && o != retry.LinkLost { // the next attempt gets the whole time again
 		x.spent += x.now() - x.attemptAt
 	}
 	switch {

@@ -35,7 +35,7 @@ func (x *exchange) connectH2C() (*upConn, error) {
 		x.t.paused.Signal(math.MaxInt)
 	}
 
-	c := &upConn{Socket: timed.Socket{Conn: call, Clock: e.clock}, inst: i, call: call, mustClose: true}
+	c := &upConn{Socket: timed.Socket{Conn: call, Clock: e.clock}, inst: i, call: call, mustClose: true, isLinkCut: i.watchLink()}
 	c.reader = http1.NewReader(call, header.ResponseLimits())
 	i.dialled.Add(c, math.MaxInt)
 	return c, nil

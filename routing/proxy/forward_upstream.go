@@ -24,6 +24,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 	"github.com/pacelinehq/paceline/routing/internal/throttle"
 	"github.com/pacelinehq/paceline/routing/internal/timed"
+	"github.com/pacelinehq/paceline/routing/portstream"
 )
 
 // upstream is an instance as one plan has it. It is immutable.
@@ -67,6 +68,7 @@ type instance struct {
 	progress        progress        // the janitor's own
 	probedErrors    uint64          // the janitor's own; see agentWatch
 	isBeingChecked  atomic.Bool     // see lossWatch
+	cfg             *Config
 	dialled         *socket.Tracker[*upConn]
 	allIdle         *idleCount
 	h2c             h2c.Pool
@@ -97,6 +99,7 @@ type upConn struct {
 	// negative if it must not be sent again, waitCancelled once cancelWaits ended it.
 	waitsSince atomic.Int64
 	client     attachedClient
+	isLinkCut  func() bool // nil unless it leads through the instance's node
 }
 
 // waitCancelled marks a connection whose request was given up; see upConn.waitsSince.
@@ -165,6 +168,9 @@ func dialOutcome(err error) retry.Outcome {
 	if errors.Is(err, errUnresponsive) {
 		return retry.Unreachable
 	}
+	if errors.Is(err, portstream.ErrLink) {
+		return retry.LinkLost
+	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, errOtherPort) || shortage.Is(err) {
 		return retry.Starved
 	}
@@ -207,7 +213,7 @@ func (i *instance) connectAt(ctx context.Context, clk timed.Clock, address strin
 	if err != nil {
 		return nil, err
 	}
-	c := &upConn{Socket: timed.Socket{Conn: socket.Direct(nc), Clock: clk}, inst: i}
+	c := &upConn{Socket: timed.Socket{Conn: socket.Direct(nc), Clock: clk}, inst: i, isLinkCut: i.watchLink()}
 	c.reader = http1.NewReader(c.Conn, header.ResponseLimits())
 	if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // without it, alive cannot tell
@@ -243,8 +249,7 @@ func (i *instance) dial(ctx context.Context, clk timed.Clock, address string, ti
 	}
 	i.dials[d] = struct{}{}
 	i.mu.Unlock()
-	dialer := net.Dialer{Timeout: timeout, KeepAliveConfig: instanceKeepAlive}
-	nc, err := dialer.DialContext(ctx, "tcp", address)
+	nc, err := i.dialOnce(ctx, address, timeout)
 	i.mu.Lock()
 	delete(i.dials, d)
 	i.mu.Unlock()

@@ -28,7 +28,8 @@ func (p *Proxy) FollowLosses(suspects map[string]loss.Suspicion) { p.losses.foll
 func (w *lossWatch) checkSuspects() {
 	for _, i := range w.plans.instancesInUse() {
 		suspicion, isSuspect := w.suspect(i)
-		if isSuspect && !i.isBeingChecked.Swap(true) {
+		canCheck := suspicion.IsLost || !i.isBehindNode() // otherwise pings end the link to a node that is gone
+		if isSuspect && canCheck && !i.isBeingChecked.Swap(true) {
 			w.wg.Go(func() { w.check(i, suspicion) })
 		}
 	}

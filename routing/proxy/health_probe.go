@@ -117,9 +117,9 @@ func (p *prober) probeEjected(t *target, u *upstream, check nodeCheck) {
 		if unresponsive {
 			within = p.timing.probeConnect
 		}
-		ok := p.probeAddress(i.addr, within) == probeOpen
+		ok := p.probeInstance(i, within) == probeOpen
 		needsAgent := i.ejection.IsAgentAway()
-		if ok && (unresponsive || needsAgent) && !t.onDownNodes[i.id] {
+		if ok && (unresponsive || needsAgent) && !t.onDownNodes[i.id] && !i.isBehindNode() { // or else its node has just responded
 			node := p.probeProcess(check)
 			ok = node == probeOpen || (node == probeRefused && !needsAgent)
 		}
@@ -174,7 +174,7 @@ func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 	results, host := make([]probeResult, len(suspects)), probeOpen
 	var wg sync.WaitGroup
 	for k, s := range suspects {
-		wg.Go(func() { results[k] = p.probeAddress(s.u.addr, p.timing.probeConnect) })
+		wg.Go(func() { results[k] = p.probeInstance(s.u.instance, p.timing.probeConnect) })
 	}
 	wg.Go(func() { host = p.probeProcess(pl.nodes[node].check) })
 	wg.Wait()
@@ -200,7 +200,8 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 	}
 	var closed, frozen []candidate
 	for k, s := range suspects {
-		if results[k] != probeOpen && !s.answered() {
+		isUnasked := results[k] == probeUnreachable && s.u.isBehindNode() // the link may be at fault
+		if results[k] != probeOpen && !isUnasked && !s.answered() {
 			closed = append(closed, s)
 		}
 	}

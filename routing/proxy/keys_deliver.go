@@ -145,6 +145,8 @@ func (x *exchange) classify(owner string, err error) error {
 		return errorOf(overloaded())
 	case o == retry.ClientGone, o == retry.Superseded, x.p.life.Err() != nil:
 		return fsm.Errorf(durablekeys.NotLeader, "", "", "the turn was interrupted")
+	case o == retry.LinkLost:
+		return fsm.Errorf(durablekeys.NotLeader, "", "", "the node of the key's owner cannot be reached")
 	case o == retry.TimedOut:
 		return fsm.Errorf(durablekeys.TimedOut, "", "", "the program has not replied within %s", x.timeoutName())
 	case o == retry.Invalid:

@@ -27,7 +27,7 @@ func (p *Proxy) Owners() map[string]silence.Seen {
 
 // noteNoConnection records an attempt that has got no connection. A frozen owner accepts none once its backlog is full.
 func (x *exchange) noteNoConnection(err error) {
-	if !x.t.isDurable() {
+	if !x.t.isDurable() || dialOutcome(err) == retry.LinkLost {
 		return
 	}
 

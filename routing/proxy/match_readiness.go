@@ -74,7 +74,7 @@ func (n *plan) instancesToTry() (byNode map[string]string, hasResponded bool) {
 	for _, t := range n.targets {
 		for _, u := range t.all {
 			hasResponded = hasResponded || u.stats.requests.Load() > 0
-			if byNode[u.Node] == "" && len(byNode) < maxSuspects {
+			if byNode[u.Node] == "" && len(byNode) < maxSuspects && !u.isBehindNode() {
 				byNode[u.Node] = u.addr
 			}
 		}

@@ -58,6 +58,8 @@ type Config struct {
 	Turns durablekeys.TurnTaker
 	// Listeners takes the streams for instances that handle listeners; nil for none.
 	Listeners durablekeys.ListenerOpener
+	// Nodes reaches the instances with turns on other nodes; nil if all instances are on this machine.
+	Nodes NodeDialer
 	// Trusted are the proxies in front of us whose word on the client is
 	// believed: their X-Forwarded-* and Forwarded fields are continued.
 	Trusted []netip.Prefix

@@ -57,7 +57,7 @@ func (x *exchange) readTurnResponse(c *upConn) keyAttempt {
 	reply, o, err := x.readReply(c)
 	switch {
 	case o != retry.Answered:
-		return keyAttempt{outcome: o, err: err}
+		return keyAttempt{outcome: c.blame(o), err: err}
 	case err != nil:
 		return keyAttempt{outcome: o, status: http.StatusBadGateway, err: err}
 	}

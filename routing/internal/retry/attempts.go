@@ -33,7 +33,7 @@ const (
 //	  │                                       ▼                          ▼
 //	  └────────── PauseOver ────────────── WaitForCapacity; Answer if isDelivered, or on WaitFailed
 //
-// A request that is routed by shard is never repeated, unless its owner has refused it:
+// A request that is routed by shard is never repeated, unless its owner has refused it. LinkLost counts as a refusal:
 //
 //	TryFirst ──► an attempt ── Refused, Unreachable, RefusedByOwner ──► WaitForOwner ── WaitFailed ──► Answer
 //	   └─ NoInstance ─┼───────────────────────────────────────────────────▲   └─ it is found, and tried
@@ -93,6 +93,8 @@ const (
 	RefusedBodyLost // the body was streamed without a whole copy, so it cannot be sent again
 
 	Superseded // the owner has responded, but may lose the shard without saving it
+
+	LinkLost // the way through the node of an instance with turns has failed, before or after the request was sent
 
 	NoInstance // there is none to try, or all are full
 	NoQuorum   // a session cannot be placed, and the service wants none without
@@ -173,7 +175,7 @@ func (a *Attempts) Next(o Outcome, left Allowance) Step {
 // NextByShard is next for a request that only the owner of its shard may get.
 func NextByShard(o Outcome) Step {
 	switch o {
-	case NoInstance, Refused, Unreachable, RefusedByOwner:
+	case NoInstance, Refused, Unreachable, RefusedByOwner, LinkLost:
 		return WaitForOwner
 	}
 	return Answer
