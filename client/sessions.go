@@ -39,7 +39,7 @@ type Session struct {
 	affinity.SessionView
 	Node string `json:"node,omitempty"`
 	Zone string `json:"zone,omitempty"`
-	// Address is the instance's host:port; empty if the instance has terminated.
+	// Address is the instance's host:port; empty if the instance has turns or has terminated.
 	Address string `json:"address,omitempty"`
 }
 

@@ -100,7 +100,7 @@ type ShardNode struct {
 type ShardOwner struct {
 	Instance string `json:"instance"`
 	Node     string `json:"node"`
-	// Address is host:port.
+	// Address is host:port; empty for an instance with turns.
 	Address string `json:"address,omitempty"`
 	// Shards is the number of shards that the instance owns, including Leaving.
 	Shards int `json:"shards"`

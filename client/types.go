@@ -90,7 +90,7 @@ type ServiceEndpoint struct {
 	Incarnation int    `json:"incarnation"`
 	Node        string `json:"node"`
 	Zone        string `json:"zone"`
-	// Address is host:port.
+	// Address is host:port. It is empty for an instance with turns, which only a proxy reaches.
 	Address string `json:"address"`
 	// Health is the result of its health check.
 	Health fsm.Health `json:"health"`

@@ -158,7 +158,7 @@ type Instance struct {
 	// Incarnation counts the launches of this instance on its node. Routing
 	// and sessions refer to an instance and its incarnation.
 	Incarnation int `json:"incarnation,omitempty"`
-	// Address is the instance's host:port.
+	// Address is the instance's host:port. With turns, it is valid only on the instance's node.
 	Address string `json:"address,omitempty"`
 	// PublicAddress is the machine's public IP address, if any.
 	PublicAddress string `json:"publicAddress,omitempty"`

@@ -43,7 +43,7 @@ type ShardView struct {
 	State string `json:"state"`
 	// Owner is the instance that owns the shard.
 	Owner string `json:"owner,omitempty"`
-	// Address is the owner's host:port.
+	// Address is the owner's host:port; empty for an owner with turns.
 	Address string `json:"address,omitempty"`
 	// Node is where the owner runs, or the node that leads the shard.
 	Node string `json:"node,omitempty"`
@@ -67,7 +67,7 @@ type ShardView struct {
 func (s *State) ViewShard(k *Keyspace, n int, shard Shard) ShardView {
 	v := ShardView{Keyspace: k.Name, Shard: n, Name: k.ShardName(n), Epoch: shard.Epoch, State: ShardUnowned, Next: shard.Next, Pin: s.activePin(shard)}
 	if i, ok := s.Instances.Get(shard.Owner); ok && !i.State.Terminal() {
-		v.State, v.Owner, v.Address, v.Node = ShardOwned, i.ID, i.Address, i.Node
+		v.State, v.Owner, v.Address, v.Node = ShardOwned, i.ID, s.DirectAddress(i), i.Node
 		if shard.Next != "" || k.IsReshardSource(n) {
 			v.State = ShardReleasing
 		}

@@ -78,7 +78,7 @@ func (j *Jobs) Run(ctx context.Context, keyspace string, s Spec, progress func(P
 	if s.Group != "" { // this node may not have heard of it yet
 		st, err := j.cfg.Cluster.StrongState(limited)
 		if err == nil {
-			_, err = st.Groups.Lookup(s.Group)
+			err = checkGroup(st, s.Group)
 		}
 		if err != nil {
 			return nil, err
@@ -125,4 +125,18 @@ func (j *Jobs) run(ctx context.Context, keyspace string, s *Spec, progress func(
 		}
 		return out, nil
 	}
+}
+
+// checkGroup refuses a group whose instances cannot run a job's tasks.
+func checkGroup(st *fsm.State, name string) error {
+	g, err := st.Groups.Lookup(name)
+	if err != nil {
+		return err
+	}
+
+	t, err := st.TemplateAt(g.Template, g.Version)
+	if err == nil && t.Turns && st.RoutesTurnsThroughNodes() {
+		return fsm.Errorf(fsm.Invalid, "group", name, "has turns, so its instances accept no jobs").WithHint("run the job in a group without turns")
+	}
+	return nil
 }

@@ -179,7 +179,8 @@ func (t *task) next(ctx context.Context) (*fsm.Instance, error) {
 // instances returns those that can take the task: first who has had it least often, then who has the least blame. Equal ones
 // take turns.
 func (t *task) instances() []*fsm.Instance {
-	list := t.j.cfg.Cluster.State().SessionTakers(t.part.Spec.Group)
+	st := t.j.cfg.Cluster.State()
+	list := slices.DeleteFunc(st.SessionTakers(t.part.Spec.Group), st.IsReachedThroughNode) // a task could pass for a turn
 	if len(list) == 0 {
 		return nil
 	}

@@ -161,6 +161,7 @@ var rules = []Rule{
 	{"service_completed", warning, client.ProblemGroup, serviceCompleted},
 	{"check_waived", warning, client.ProblemGroup, checkWaived},
 	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},
+	{"turns_exposed", warning, client.ProblemGroup, turnsExposed},
 	{"ports_unlisted", warning, client.ProblemGroup, portsUnlisted},
 	{"ports_withheld", warning, client.ProblemGroup, portsWithheld},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},

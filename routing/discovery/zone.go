@@ -121,8 +121,8 @@ func (z *zone) findInstance(s *fsm.State, group, label string) (target, bool) {
 		if !ok || i.Group != group || !isListed(s, group) {
 			continue
 		}
-		if e, ok := i.Endpoint(); ok {
-			return targetOf(e.Address)
+		if _, ok := i.Endpoint(); ok {
+			return targetOf(s.DirectAddress(i))
 		}
 	}
 	return target{}, false
@@ -253,7 +253,7 @@ func (c *services) of(s *fsm.State, group string) []target {
 		if !ok || e.Draining || e.Health != fsm.Healthy {
 			continue
 		}
-		if t, ok := targetOf(e.Address); ok {
+		if t, ok := targetOf(s.DirectAddress(i)); ok {
 			node, _ := s.Nodes.Get(e.Node)
 			t.instance, t.weight = strings.ToLower(e.Instance), uint16(node.Weight())
 			t.position = ringPosition([]byte(t.instance))

@@ -68,7 +68,7 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 			e.isOpen = e.isOpen || (g.Set != "" && address != i.Address)
 
 			switch {
-			case !takesConnections(g, i):
+			case !takesConnections(g, i), s.IsReachedThroughNode(i):
 			case i.Serves():
 				e.isOpen = e.isOpen || (address == i.Address && checksMainPort(s, g, i))
 				at(port).healthy = append(at(port).healthy, e)

@@ -28,6 +28,10 @@ func parseSet(relay string) (project, set string, isSet bool) { return strings.C
 func routesOfSet(s *fsm.State, project, set string) map[int]*route {
 	routes := map[int]*route{}
 	for _, i := range s.SetInstances(project, set) {
+		if s.IsReachedThroughNode(i) {
+			continue
+		}
+
 		g, _ := s.Groups.Get(i.Group) // it is a member
 		for port, address := range addressesOf(s, g, i) {
 			if routes[port] == nil {

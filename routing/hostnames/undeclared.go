@@ -59,7 +59,7 @@ func (d *Directory) undeclaredEndpoints(s *fsm.State, relay string, port int) []
 	for _, i := range d.listingInstances(s, relay) {
 		isUndeclared := slices.Contains(i.ListeningPorts(), port) && i.AddressOf(port) == ""
 		switch {
-		case !isUndeclared, isSet && d.failsLocally(i.ID):
+		case !isUndeclared, s.IsReachedThroughNode(i), isSet && d.failsLocally(i.ID):
 		case i.Serves():
 			healthy = append(healthy, endpoint{instance: i, address: i.Address})
 		default:

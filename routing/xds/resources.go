@@ -55,7 +55,7 @@ func serviceOf(s *fsm.State, g *fsm.Group) service {
 			continue
 		}
 		// A host name is no address that every gRPC library takes.
-		addr, err := netip.ParseAddrPort(e.Address)
+		addr, err := netip.ParseAddrPort(s.DirectAddress(i))
 		if err != nil || addr.Port() == 0 {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -414,9 +415,17 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 // Ask makes one http, tcp or grpc check from this node, of an instance of any
 // node at its address, and says what is wrong with it. The error wraps [driver.ErrNotChecked] if this node could not make the check.
 func (a *Agent) Ask(ctx context.Context, address string, c fsm.HealthCheck) error {
+	return a.ask(ctx, address, c, c.Type == fsm.CheckTCP && isContainerAt(a.cfg.Cluster.State(), address))
+}
+
+// AskThrough is [Agent.Ask] for an instance whose address is valid only on its own node. dial connects to it.
+func (a *Agent) AskThrough(ctx context.Context, dial func(context.Context) (net.Conn, error), i *fsm.Instance, c fsm.HealthCheck) error {
+	return a.ask(context.WithValue(ctx, dialKey{}, dial), i.Address, c, isContainer(a.cfg.Cluster.State(), i))
+}
+
+func (a *Agent) ask(ctx context.Context, address string, c fsm.HealthCheck, proxied bool) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout.Std())
 	defer cancel()
-	proxied := c.Type == fsm.CheckTCP && isContainerAt(a.cfg.Cluster.State(), address)
 	_, err := a.prober.inTurn(ctx, a.prober.questions, func(ctx context.Context) (int, error) { return a.prober.ask(ctx, address, c, proxied) })
 	return err
 }
@@ -433,10 +442,14 @@ func (a *Agent) Shortage() error {
 // isContainerAt reports whether the running instance at an address is a container.
 func isContainerAt(s *fsm.State, address string) bool {
 	for _, i := range s.Instances.All() {
-		if i.Address == address && i.State == fsm.Running {
-			t, err := s.TemplateAt(i.Template, i.Version)
-			return err == nil && t.Driver == fsm.DriverDocker
+		if s.DirectAddress(i) == address && i.State == fsm.Running {
+			return isContainer(s, i)
 		}
 	}
 	return false
+}
+
+func isContainer(s *fsm.State, i *fsm.Instance) bool {
+	t, err := s.TemplateAt(i.Template, i.Version)
+	return err == nil && t.Driver == fsm.DriverDocker
 }

@@ -18,8 +18,14 @@ const (
 // lateCheckKey marks the context of a late check. An HTTP transport passes nothing else from a request to its dialer.
 type lateCheckKey struct{}
 
+// dialKey is the context's key for a function that replaces the dial of a check; see [Agent.AskThrough].
+type dialKey struct{}
+
 // dialInstance opens the connection of a check.
 func dialInstance(ctx context.Context, network, addr string) (net.Conn, error) {
+	if dial, isReplaced := ctx.Value(dialKey{}).(func(context.Context) (net.Conn, error)); isReplaced {
+		return dial(ctx)
+	}
 	return redialIfLate(ctx, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	})

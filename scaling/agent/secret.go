@@ -29,6 +29,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	if w.once != nil {
 		spec.RunUser = w.once.User
 	}
+	spec.Loopback = w.once == nil && w.agent.cfg.Cluster.State().IsReachedThroughNode(row)
 	spec.PublishExposed = w.once == nil && w.agent.publishesExposed(row.Group, t)
 	spec.KeepsImageVolumes = w.once == nil && w.agent.keepsImageVolumes(row.Group, t)
 	spec = w.agent.withUsers(spec)

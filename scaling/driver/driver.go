@@ -13,6 +13,7 @@ package driver
 import (
 	"context"
 	"errors"
+	"net"
 	"regexp"
 	"slices"
 	"time"
@@ -157,6 +158,16 @@ type Spec struct {
 	CopyOf string
 	// PublishExposed publishes the TCP ports that a container's image exposes, too.
 	PublishExposed bool
+	// Loopback keeps all ports of the instance on a loopback address; see [Spec.Host].
+	Loopback bool
+}
+
+// Host returns where the instance listens, on a node whose other instances listen on nodeHost.
+func (s Spec) Host(nodeHost string) string {
+	if !s.Loopback || net.ParseIP(nodeHost).IsLoopback() {
+		return nodeHost
+	}
+	return "127.0.0.1"
 }
 
 // SpecOf returns what is needed to run an instance of a template.

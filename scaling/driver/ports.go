@@ -7,7 +7,9 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -29,20 +31,26 @@ type Ports struct {
 
 	mu   sync.Mutex
 	next int
-	held map[int]net.Listener
+	held map[int][]net.Listener
 }
 
 // NewPorts hands out the ports from low to high of a host; begin chooses the first.
 func NewPorts(host string, low, high, begin int) *Ports {
-	return &Ports{host: host, min: low, max: high, next: begin % (high - low + 1), held: map[int]net.Listener{}}
+	return &Ports{host: host, min: low, max: high, next: begin % (high - low + 1), held: map[int][]net.Listener{}}
 }
 
 // Take reserves a free port, or the fixed one. The remedy for an error is in its message, because an instance's reason has no hint.
-func (p *Ports) Take(fixed int) (int, error) {
+func (p *Ports) Take(fixed int) (int, error) { return p.TakeAt(p.host, fixed) }
+
+// TakeAt is [Ports.Take] for an instance that is told to listen on a host. It reserves the port on the node's host too,
+// because the program may listen on all addresses.
+func (p *Ports) TakeAt(host string, fixed int) (int, error) {
+	hosts := slices.Compact([]string{p.host, host})
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if fixed != 0 {
-		err := p.free(fixed)
+		err := p.free(fixed, hosts)
 		if fault := p.nodeFault(err); fault != nil {
 			return 0, fault
 		}
@@ -50,9 +58,9 @@ func (p *Ports) Take(fixed int) (int, error) {
 			return 0, fsm.Errorf(fsm.Forbidden, "port", strconv.Itoa(fixed),
 				"requires CAP_NET_BIND_SERVICE, which this node lacks; grant it, or omit networking.port and listen on $PORT")
 		}
-		if err != nil || !p.hold(fixed) {
+		if err != nil || !p.hold(fixed, hosts) {
 			return 0, fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(fixed),
-				"is in use on %s; omit networking.port and listen on $PORT, or run at most one instance of the template per node", p.host)
+				"is in use on %s; omit networking.port and listen on $PORT, or run at most one instance of the template per node", strings.Join(hosts, " or "))
 		}
 		return fixed, nil
 	}
@@ -61,11 +69,11 @@ func (p *Ports) Take(fixed int) (int, error) {
 		port := p.min + p.next
 		p.next = (p.next + 1) % size
 
-		err := p.free(port)
+		err := p.free(port, hosts)
 		if fault := p.nodeFault(err); fault != nil {
 			return 0, fault
 		}
-		if err == nil && p.hold(port) {
+		if err == nil && p.hold(port, hosts) {
 			return port, nil
 		}
 	}
@@ -88,7 +96,7 @@ func (p *Ports) nodeFault(err error) error {
 func (p *Ports) Adopt(port int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, taken := p.held[port]; !taken && port != 0 && !p.hold(port) {
+	if _, taken := p.held[port]; !taken && port != 0 && !p.hold(port, []string{p.host}) {
 		p.held[port] = nil // held by somebody else's name; still not ours to give away
 	}
 }
@@ -101,7 +109,7 @@ func (p *Ports) Release(port int) {
 }
 
 func (p *Ports) drop(port int) {
-	if l := p.held[port]; l != nil {
+	for _, l := range p.held[port] {
 		_ = l.Close()
 	}
 	delete(p.held, port)
@@ -117,30 +125,37 @@ func (p *Ports) Close() {
 }
 
 // hold reserves a port among the nodes of this machine.
-func (p *Ports) hold(port int) bool {
+func (p *Ports) hold(port int, hosts []string) bool {
 	if runtime.GOOS != "linux" { // no abstract namespace: the nodes of one machine need separate ranges
 		p.held[port] = nil
 		return true
 	}
 
-	l, err := net.Listen("unix", fmt.Sprintf("@paceline/port/%s:%d", p.host, port))
-	if err != nil {
-		return false
+	for _, host := range hosts {
+		l, err := net.Listen("unix", fmt.Sprintf("@paceline/port/%s:%d", host, port))
+		if err != nil {
+			p.drop(port)
+			return false
+		}
+		p.held[port] = append(p.held[port], l)
 	}
-	p.held[port] = l
 	return true
 }
 
 // free returns nil if a port is nobody's.
-func (p *Ports) free(port int) error {
+func (p *Ports) free(port int, hosts []string) error {
 	if _, taken := p.held[port]; taken {
 		return syscall.EADDRINUSE
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(p.host, strconv.Itoa(port)))
-	if err != nil {
-		return err
+
+	for _, host := range hosts {
+		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+		if err != nil {
+			return err
+		}
+		_ = l.Close() // it has accepted nothing
 	}
-	return l.Close()
+	return nil
 }
 
 // portInArg is how an argument names the instance's port, as a shell would.

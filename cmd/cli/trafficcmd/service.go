@@ -57,7 +57,7 @@ var endpointView = output.View[client.ServiceEndpoint]{
 	Name: func(e *client.ServiceEndpoint) string { return e.Address },
 	Columns: []output.Column[client.ServiceEndpoint]{
 		{Title: "INSTANCE", Cell: func(e *client.ServiceEndpoint) string { return e.Instance }},
-		{Title: "ADDRESS", Cell: func(e *client.ServiceEndpoint) string { return e.Address }},
+		{Title: "ADDRESS", Cell: func(e *client.ServiceEndpoint) string { return output.Dash(e.Address) }},
 		{Title: "HEALTH", Cell: healthOf},
 		{Title: "TRAFFIC", IsOptional: true, Cell: func(e *client.ServiceEndpoint) string { return string(e.Traffic) }},
 		{Title: "NODE", Cell: func(e *client.ServiceEndpoint) string { return e.Node }},

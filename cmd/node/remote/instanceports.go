@@ -126,7 +126,7 @@ func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
 	s := p.cluster.State()
 	for _, id := range append(slices.Sorted(maps.Keys(p.suspects)), fresh...) {
 		i, exists := s.Instances.Get(id)
-		if exists && i.Node != p.node && i.Serves() && !s.IsOnDownNode(i) && len(list) < maxProbedInstances {
+		if exists && i.Node != p.node && i.Serves() && !s.IsOnDownNode(i) && !s.IsReachedThroughNode(i) && len(list) < maxProbedInstances {
 			list = append(list, i)
 		}
 	}

@@ -142,7 +142,7 @@ func newWire() *wire {
 	remote.NewTallies(w).ServeReadings(local{})
 	remote.NewTraffic("n2", w, nil).Serve()
 	remote.NewVolumes(w).Serve(func(context.Context) (client.NodeVolumes, error) { return client.NodeVolumes{Node: "n2"}, nil })
-	remote.NewWitness("n2", w, local{}, local{}.InstanceHost).Serve()
+	remote.NewWitness("n2", w, local{}, nil, local{}.InstanceHost).Serve()
 	return w
 }
 
@@ -184,7 +184,7 @@ func TestWireFormat(t *testing.T) {
 	remote.NewImages(w).ImageVolumes(ctx, "web", &fsm.Template{Image: "shop:1"})
 	_, _ = remote.NewAccessLogs(w).AccessLog(ctx, &fsm.Group{Name: "web", CreatedAt: time.UnixMilli(7)}, client.AccessLogQuery{Status: "5xx", Limit: 1})
 	remote.NewVolumes(w).Volumes(ctx)
-	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
+	_, _ = remote.NewWitness("n1", w, nil, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
 
 	want := []string{
 		`access-log {"key":{"group":"web","created":7},"query":{"status":"5xx","limit":1}} -> []`,

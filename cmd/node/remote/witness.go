@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -49,6 +51,13 @@ type LivenessCluster interface {
 // Prober runs one health check against an address.
 type Prober interface {
 	Ask(ctx context.Context, address string, c fsm.HealthCheck) error
+	// AskThrough runs it on a connection from dial.
+	AskThrough(ctx context.Context, dial func(context.Context) (net.Conn, error), i *fsm.Instance, c fsm.HealthCheck) error
+}
+
+// NodeDialer connects to an instance with turns through its node; see [portstream.Sessions].
+type NodeDialer interface {
+	Dial(ctx context.Context, node, instance string, timeout time.Duration) (net.Conn, error)
 }
 
 // Witness has an unhealthy instance checked by a node other than its own. Only the id of
@@ -57,13 +66,14 @@ type Witness struct {
 	node         string
 	cluster      LivenessCluster
 	agent        Prober
+	nodes        NodeDialer
 	activity     *Activity
 	instanceHost func() string
 }
 
 // NewWitness returns the client of a node whose own instances listen on instanceHost.
-func NewWitness(node string, c LivenessCluster, agent Prober, instanceHost func() string) *Witness {
-	return &Witness{node: node, cluster: c, agent: agent, activity: NewActivity(c), instanceHost: instanceHost}
+func NewWitness(node string, c LivenessCluster, agent Prober, nodes NodeDialer, instanceHost func() string) *Witness {
+	return &Witness{node: node, cluster: c, agent: agent, nodes: nodes, activity: NewActivity(c), instanceHost: instanceHost}
 }
 
 // Serve checks the instances that the leader names.
@@ -121,16 +131,11 @@ func judged(by string, a witnessResponse) (string, error) {
 	return by, nil
 }
 
-// askHere runs the health check of another node's instance from this node. It checks a loopback address only if this
-// node's own instances listen on loopback too; otherwise that address belongs to another program.
+// askHere runs the health check of another node's instance from this node.
 // A check that times out passes if the instance has completed a request meanwhile.
 func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) witnessResponse {
-	if i.Address == "" || (config.IsLoopback(i.Address) && !w.sharesLoopback()) {
-		return witnessResponse{}
-	}
-
 	begun := time.Now()
-	err := w.agent.Ask(ctx, i.Address, c)
+	err := w.check(ctx, i, c)
 	timedOut := c.Timeout > 0 && time.Since(begun) >= c.Timeout.Std()
 	switch {
 	case errors.Is(err, driver.ErrNotChecked):
@@ -143,6 +148,41 @@ func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthChec
 		err = quoting.Err
 	}
 	return witnessResponse{Asked: true, Problem: err.Error(), TimedOut: timedOut}
+}
+
+// check runs the check, or returns [driver.ErrNotChecked]. It dials a loopback address only if this node's own instances
+// listen on loopback too; otherwise that address belongs to another program.
+func (w *Witness) check(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) error {
+	switch {
+	case i.Address == "":
+		return driver.ErrNotChecked
+	case w.cluster.State().IsReachedThroughNode(i):
+		return w.checkThroughNode(ctx, i, c)
+	case config.IsLoopback(i.Address) && !w.sharesLoopback():
+		return driver.ErrNotChecked
+	}
+	return w.agent.Ask(ctx, i.Address, c)
+}
+
+// checkThroughNode checks an instance with turns. Its node leads only to the main port, and a check that has got no word
+// from that node says nothing about the instance.
+func (w *Witness) checkThroughNode(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) error {
+	if c.Port != 0 {
+		return driver.ErrNotChecked
+	}
+
+	var hasReachedNode atomic.Bool
+	dial := func(ctx context.Context) (net.Conn, error) {
+		conn, err := w.nodes.Dial(ctx, i.Node, i.ID, c.Timeout.Std()/2) // so that the node can report a timeout
+		hasReachedNode.Store(!errors.Is(err, portstream.ErrLink) && !errors.Is(err, context.Canceled))
+		return conn, err
+	}
+
+	err := w.agent.AskThrough(ctx, dial, i, c)
+	if !hasReachedNode.Load() {
+		return driver.ErrNotChecked
+	}
+	return err
 }
 
 func (w *Witness) sharesLoopback() bool {

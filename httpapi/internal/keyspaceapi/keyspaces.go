@@ -253,7 +253,7 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		if byID[id] == nil {
 			byID[id] = &client.ShardOwner{Instance: id}
 			if i, ok := s.Instances.Get(id); ok {
-				byID[id].Node, byID[id].Address = i.Node, i.Address
+				byID[id].Node, byID[id].Address = i.Node, s.DirectAddress(i)
 			}
 		}
 		return byID[id]

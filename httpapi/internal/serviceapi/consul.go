@@ -222,5 +222,5 @@ func consulEndpoints(s *fsm.State, g *fsm.Group, tags []string) []client.Service
 			return nil
 		}
 	}
-	return endpointsOf(s, g.Name)
+	return withAddress(endpointsOf(s, g.Name))
 }

@@ -31,7 +31,7 @@ func prometheusTargets(c *api.Call) error {
 	}
 	out := []targetGroup{}
 	add := func(g *fsm.Group) {
-		for _, e := range endpointsAmong(s, s.InstancesOf(g.Name)) {
+		for _, e := range withAddress(endpointsAmong(s, s.InstancesOf(g.Name))) {
 			out = append(out, targetGroup{Targets: []string{e.Address}, Labels: targetLabels(g, &e)})
 		}
 	}

@@ -68,11 +68,16 @@ func endpointsAmong(s *fsm.State, instances iter.Seq2[string, *fsm.Instance]) []
 		}
 		node, _ := s.Nodes.Get(e.Node)
 		list = append(list, client.ServiceEndpoint{
-			Instance: e.Instance, Incarnation: e.Incarnation, Node: e.Node, Zone: e.Zone, Address: e.Address,
+			Instance: e.Instance, Incarnation: e.Incarnation, Node: e.Node, Zone: e.Zone, Address: s.DirectAddress(i),
 			Health: e.Health, Draining: e.Draining, Traffic: i.Traffic, Weight: node.Weight(),
 		})
 	}
 	return list
+}
+
+// withAddress drops the endpoints that only a proxy reaches.
+func withAddress(list []client.ServiceEndpoint) []client.ServiceEndpoint {
+	return slices.DeleteFunc(list, func(e client.ServiceEndpoint) bool { return e.Address == "" })
 }
 
 func listServices(c *api.Call) error {

@@ -116,7 +116,7 @@ func (h *Handlers) routeSession(c *api.Call) error {
 			WithHint("wait until an instance of the group is running and healthy, then try again")
 	}
 	h.renewData(c, s, group, id)
-	out.Instance, out.Incarnation, out.Node, out.Zone, out.Address = i.ID, i.Incarnation, i.Node, i.Zone, i.Address
+	out.Instance, out.Incarnation, out.Node, out.Zone, out.Address = i.ID, i.Incarnation, i.Node, i.Zone, s.DirectAddress(i)
 	return c.JSON(http.StatusOK, &out)
 }
 
@@ -157,7 +157,7 @@ func getSession(c *api.Call) error {
 	if i, ok := s.Instances.Get(v.Instance); ok {
 		out.Node, out.Zone = i.Node, i.Zone
 		if v.Lives {
-			out.Address = i.Address
+			out.Address = s.DirectAddress(i)
 		}
 	}
 	return c.JSON(http.StatusOK, &out)

@@ -108,7 +108,7 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	}
 	switch {
 	case mentions(err, "address already in use", "port is already allocated"):
-		err = fsm.Errorf(fsm.Unavailable, "port", portsText(ports), "is in use on %s", d.cfg.Host)
+		err = fsm.Errorf(fsm.Unavailable, "port", portsText(ports), "is in use on %s", s.Host(d.cfg.Host))
 	case mentions(err, "no space left", "bind source path"):
 	case mentions(err, "setting rlimit"):
 		err = fsm.Errorf(fsm.Forbidden, "container", "", "has ulimits above those that the engine of node %s can set; lower them, or bound them with --docker-max-limit: %v", d.cfg.Node, err)
@@ -193,7 +193,7 @@ func (d *Driver) describe(s driver.Spec, img image, who runAs, ports fsm.Publish
 		Healthcheck: &containertypes.HealthConfig{Test: []string{"NONE"}},
 		Labels: map[string]string{
 			labelOwner: d.owner, labelInstance: s.ID, labelGroup: s.Group, labelTerm: strconv.FormatUint(s.Term, 10),
-			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(ports[0].Node)), labelLimits: "docker engine", labelPortName: portName,
+			labelAddress: net.JoinHostPort(s.Host(d.cfg.Host), strconv.Itoa(ports[0].Node)), labelLimits: "docker engine", labelPortName: portName,
 			labelUserNote: who.note, labelCheck: checkLabel(s, img), labelCheckStart: checkStartLabel(s, img),
 		},
 	}
@@ -204,7 +204,7 @@ func (d *Driver) describe(s driver.Spec, img image, who runAs, ports fsm.Publish
 	req := client.ContainerCreateOptions{Config: config, HostConfig: d.confine(s, who)}
 	applySettings(req, s)
 	d.applyLimits(req, s)
-	return req, d.publish(req, ports)
+	return req, publish(req, s.Host(d.cfg.Host), ports)
 }
 
 // confine returns the privileges and limits of an instance's container.

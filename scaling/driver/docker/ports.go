@@ -52,13 +52,14 @@ func innerPort(s driver.Spec, img image) (port int, name string) {
 func (d *Driver) furtherPorts(s driver.Spec, img image, main int) ([]int, error) {
 	isMain := func(port int) bool { return port == main }
 	ports := slices.DeleteFunc(slices.Clone(settingsOf(s).Ports), isMain)
+	isPublic := d.cfg.HostIsPublic && !s.Loopback
 	switch {
 	case s.Isolated:
 		return nil, nil
-	case d.cfg.HostIsPublic && len(ports) > 0:
+	case isPublic && len(ports) > 0:
 		return nil, fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node,
 			"would publish container.ports or the port of a check on a public address; give it a private --instance-address, or --allow-public-instances")
-	case d.cfg.HostIsPublic || !s.PublishExposed:
+	case isPublic || !s.PublishExposed:
 		return ports, nil
 	}
 
@@ -92,7 +93,7 @@ func (d *Driver) takePorts(s driver.Spec, img image) (fsm.PublishedPorts, error)
 	var ports fsm.PublishedPorts
 	fixed := s.Port
 	for _, inner := range slices.Concat([]int{main}, further) {
-		port, err := d.ports.Take(fixed)
+		port, err := d.ports.TakeAt(s.Host(d.cfg.Host), fixed)
 		if err != nil {
 			d.releasePorts(ports)
 			return nil, err
@@ -109,9 +110,9 @@ func (d *Driver) releasePorts(ports fsm.PublishedPorts) {
 	}
 }
 
-// publish maps ports of the node's instance address to a container.
-func (d *Driver) publish(req client.ContainerCreateOptions, ports fsm.PublishedPorts) error {
-	address, err := net.ResolveIPAddr("ip", d.cfg.Host)
+// publish maps ports of a host to a container.
+func publish(req client.ContainerCreateOptions, host string, ports fsm.PublishedPorts) error {
+	address, err := net.ResolveIPAddr("ip", host)
 	if err != nil { // without an address, the engine would publish on all of them
 		return unavailable("cannot publish ports: %v", err)
 	}

@@ -31,7 +31,8 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 		return err
 	}
 	s = withVolumesExpanded(s)
-	port, err := d.ports.Take(s.Port)
+	host := s.Host(d.cfg.Host)
+	port, err := d.ports.TakeAt(host, s.Port)
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	group, limits := d.cgroups.create(s.ID, s.Resources)
 	group = d.limitTasks(s.ID, group)
 	undo.add(func() { removeCgroups(group) })
-	i.env = environment(s, hostPort(d.cfg.Host, port), i.dir, home, temp, d.cfg.API)
+	i.env = environment(s, hostPort(host, port), i.dir, home, temp, d.cfg.API)
 	if secrets != "" {
 		i.env = append(i.env, secretsVariable+"="+secrets)
 	}
@@ -78,7 +79,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	}
 	i.rec = record{
 		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
-		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes, VolumesDir: s.Mounts.Dir,
+		Host: host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes, VolumesDir: s.Mounts.Dir,
 		Lineage: newLineage(),
 	}
 	i.lineage.Store(i.rec.Lineage)

@@ -50,7 +50,8 @@ func (d *portable) launch(i *instance, s driver.Spec) error {
 	if err != nil {
 		return err
 	}
-	port, err := d.ports.Take(s.Port)
+	host := s.Host(d.cfg.Host)
+	port, err := d.ports.TakeAt(host, s.Port)
 	if err != nil {
 		return err
 	}
@@ -58,7 +59,7 @@ func (d *portable) launch(i *instance, s driver.Spec) error {
 	driver.ExpandPort(argv[1:], port)
 	i.rec = record{
 		ID: s.ID, Group: s.Group, Term: s.Term, Step: started, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
-		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: portableBoot, Limits: "none: the portable driver sets no limits",
+		Host: host, Port: port, StartedAt: now(), Boot: portableBoot, Limits: "none: the portable driver sets no limits",
 	}
 
 	g, err := d.spawn(i, s, file)
@@ -101,7 +102,7 @@ func (d *portable) spawn(i *instance, s driver.Spec, file string) (*guardedGroup
 	}
 	defer out.Close() //nolint:errcheck // the process writes it
 
-	i.env, err = s.Expanded(environment(s, hostPort(d.cfg.Host, i.rec.Port), i.dir, home, temp, d.cfg.API))
+	i.env, err = s.Expanded(environment(s, hostPort(i.rec.Host, i.rec.Port), i.dir, home, temp, d.cfg.API))
 	if err != nil {
 		return nil, err
 	}

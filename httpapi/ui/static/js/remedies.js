@@ -173,6 +173,7 @@ const TABLE = [
   ['artifact_lost', elsewhere(FILES, onGroup(rollBack))],
   ['artifact_at_risk', elsewhere(WAIT, nodes)],
   ['ports_unlisted ports_withheld', elsewhere(FILES, instances)],
+  ['turns_exposed', here(onGroup(restart))],
   ['instance_user_differs', elsewhere(MACHINE, onGroup(restart))],
   ['rollout_stuck', here(link('Rollout', '/ui/groups/SUBJECT'), onGroup(rollBack))],
   ['rollout_held set_waiting', here(instances)],

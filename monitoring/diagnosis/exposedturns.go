@@ -1,0 +1,27 @@
+package diagnosis
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+// turnsExposed reports the instances with turns that were started before the feature level at which they listen on loopback.
+func turnsExposed(d *diagnosis) {
+	for _, g := range d.groups {
+		exposed := 0
+		for _, i := range g.instances {
+			address, err := netip.ParseAddrPort(i.Address)
+			isLoopback := err == nil && address.Addr().IsLoopback()
+			if _, isRouted := i.Endpoint(); isRouted && !isLoopback && d.State.IsReachedThroughNode(i) {
+				exposed++
+			}
+		}
+
+		if exposed > 0 {
+			d.report(g.Name, time.Time{}, "run `paceline group restart "+g.Name+"`; new instances listen on loopback",
+				"group %s has %s with turns that other machines can reach", g.Name, format.Count(exposed, "instance"))
+		}
+	}
+}
