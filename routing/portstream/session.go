@@ -16,15 +16,16 @@ import (
 
 // An instance with turns listens on loopback, so other nodes connect to it through its node. All connections from one
 // node to another share a session: one peer stream that speaks HTTP/2. Each connection is a POST with both bodies open,
-// which carry the frames of carry.go. The request names an instance, and never an address.
+// which carry the frames of carry.go. The request names an instance and one of its ports, and never an address.
 //
-//	200  the instance has accepted        404  this node has no such instance with turns
+//	200  the instance has accepted        404  this node has no such instance with turns, or that has no such port
 //	502  it has refused                   503  this node is at a limit
 //	504  it has not accepted in time
 
 // The fields of a request. Nodes of different releases exchange them.
 const (
 	instanceField = "Instance"
+	portField     = "Port"
 	timeoutField  = "Connect-Timeout"
 )
 

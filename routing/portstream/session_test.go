@@ -81,9 +81,13 @@ func (s *sessionScene) cut() {
 }
 
 func (s *sessionScene) dial(id string) (net.Conn, error) {
+	return s.dialAt(id, s.instance.Addr().String())
+}
+
+func (s *sessionScene) dialAt(id, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
-	return s.n1.Dial(ctx, "n2", id, eventually.Deadline)
+	return s.n1.Dial(ctx, "n2", id, address, eventually.Deadline)
 }
 
 func (s *sessionScene) connect() (client, server *net.TCPConn) {
@@ -191,13 +195,36 @@ func TestANodeLeadsOnlyToItsOwnInstancesWithTurns(t *testing.T) {
 	}
 }
 
+func TestANodeLeadsOnlyToAnInstancesOwnPorts(t *testing.T) {
+	s := newSessionScene(t)
+	further, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	must(t, err)
+	defer further.Close()
+	must(t, further.SetDeadline(time.Now().Add(eventually.Deadline)))
+
+	if _, err := s.dialAt("bank-1", further.Addr().String()); !errors.Is(err, portstream.ErrLink) {
+		t.Fatalf("another program's port: got %v, want an error of the link", err)
+	}
+
+	ports := fsm.PublishedPorts{{Container: 22, Node: further.Addr().(*net.TCPAddr).Port}}
+	report := fsm.InstanceReport{ID: "bank-1", Address: s.instance.Addr().String(), Ports: &ports}
+	s.Must(fsm.ReportInstances{Node: "n2", NodeIncarnation: 1, Reports: []fsm.InstanceReport{report}})
+
+	client, err := s.dialAt("bank-1", further.Addr().String())
+	must(t, err)
+	defer client.Close()
+	server, err := further.Accept()
+	must(t, err)
+	must(t, server.Close())
+}
+
 func TestASilentNodeIsNoFaultOfItsInstance(t *testing.T) {
 	s := newSessionScene(t)
 	s.isFrozen.Store(true)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	_, err := s.n1.Dial(ctx, "n2", "bank-1", time.Hour)
+	_, err := s.n1.Dial(ctx, "n2", "bank-1", s.instance.Addr().String(), time.Hour)
 	if !errors.Is(err, portstream.ErrLink) || errors.Is(err, context.DeadlineExceeded) || s.suspects.Load() != 1 {
 		t.Errorf("got %v and %d probes of the link, want an error of the link and 1", err, s.suspects.Load())
 	}

@@ -40,16 +40,21 @@ func (s *session) isCut() bool {
 	return s == nil || s.stream.life.Err() != nil || s.client.Err() != nil
 }
 
-// Dial connects to an instance with turns on another node, which gives it a timeout to accept. The connection outlasts
-// ctx. The error is that of a direct dial if the instance is at fault or ctx is cancelled, and otherwise wraps [ErrLink].
-func (s *Sessions) Dial(ctx context.Context, node, instance string, timeout time.Duration) (net.Conn, error) {
+// Dial connects to one of the addresses of an instance with turns on another node, which gives it a timeout to accept.
+// The connection outlasts ctx. The error is that of a direct dial if the instance is at fault or ctx is cancelled, and
+// otherwise wraps [ErrLink].
+func (s *Sessions) Dial(ctx context.Context, node, instance, address string, timeout time.Duration) (net.Conn, error) {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, errLink(err)
+	}
 	if !s.acquire() {
 		return nil, fmt.Errorf("%w: this node carries %d such connections already", ErrLink, s.maxCarried)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout+linkPatience)
 	defer cancel()
-	conn, err := s.dial(ctx, node, instance, timeout)
+	conn, err := s.dial(ctx, node, instance, port, timeout)
 	if err == nil {
 		return conn, nil
 	}
@@ -71,12 +76,12 @@ func (s *Sessions) Watch(node string) (isCut func() bool) {
 }
 
 // dial returns a socket whose bytes are carried to an instance. The connection's end releases its count.
-func (s *Sessions) dial(ctx context.Context, node, instance string, timeout time.Duration) (net.Conn, error) {
+func (s *Sessions) dial(ctx context.Context, node, instance, port string, timeout time.Duration) (net.Conn, error) {
 	session, err := s.sessionTo(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	stream, err := session.connect(ctx, instance, timeout)
+	stream, err := session.connect(ctx, instance, port, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -157,11 +162,12 @@ func newSession(stream *sessionStream) (*session, error) {
 }
 
 // connect asks the other node for a connection, and waits until the instance has accepted.
-func (s *session) connect(ctx context.Context, instance string, timeout time.Duration) (*dialledStream, error) {
+func (s *session) connect(ctx context.Context, instance, port string, timeout time.Duration) (*dialledStream, error) {
 	life, cancel := context.WithCancel(context.Background())
 	toBody, body := net.Pipe()
 	req, _ := http.NewRequestWithContext(life, http.MethodPost, "http://node/", body) // its method and URL are valid
 	req.Header.Set(instanceField, instance)
+	req.Header.Set(portField, port)
 	req.Header.Set(timeoutField, timeout.String())
 
 	keepOpen := context.AfterFunc(ctx, cancel)
@@ -194,7 +200,7 @@ func errorOfStatus(status int) error {
 	case http.StatusGatewayTimeout:
 		return &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
 	case http.StatusNotFound:
-		return fmt.Errorf("%w: that node does not run it", ErrLink)
+		return fmt.Errorf("%w: that node does not run it at this port", ErrLink)
 	}
 	return fmt.Errorf("%w: that node can open no more connections (status %d)", ErrLink, status)
 }

@@ -7,9 +7,13 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // Serve takes over a stream from another node, and serves its session until that ends.
@@ -51,13 +55,17 @@ func (s *Sessions) dialOwn(r *http.Request) (_ *net.TCPConn, status int) {
 	if _, isRouted := i.Endpoint(); !isRouted || i.Node != s.node || !i.Turns {
 		return nil, http.StatusNotFound
 	}
+	address, hasPort := addressAt(i, r.Header.Get(portField))
+	if !hasPort {
+		return nil, http.StatusNotFound
+	}
 	timeout, err := time.ParseDuration(r.Header.Get(timeoutField))
 	if err != nil {
 		return nil, http.StatusBadRequest
 	}
 
 	dialer := net.Dialer{Timeout: timeout}
-	conn, err := dialer.DialContext(r.Context(), "tcp", i.Address)
+	conn, err := dialer.DialContext(r.Context(), "tcp", address)
 	failure, isOfNetwork := errors.AsType[net.Error](err)
 	switch {
 	case err == nil:
@@ -68,6 +76,14 @@ func (s *Sessions) dialOwn(r *http.Request) (_ *net.TCPConn, status int) {
 		return nil, http.StatusGatewayTimeout
 	}
 	return nil, http.StatusServiceUnavailable
+}
+
+// addressAt returns an instance's address with a port of the node, and reports whether that port is the instance's.
+func addressAt(i *fsm.Instance, port string) (address string, hasPort bool) {
+	host, main, _ := net.SplitHostPort(i.Address) // without a port, the dial fails
+	isWanted := func(p fsm.PublishedPort) bool { return strconv.Itoa(p.Node) == port }
+	isPublished := i.Ports != nil && slices.ContainsFunc(*i.Ports, isWanted)
+	return net.JoinHostPort(host, port), port == main || isPublished
 }
 
 // servedStream is a connection at the instance's node. It reads the request's body, and writes the response's.

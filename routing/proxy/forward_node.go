@@ -17,8 +17,8 @@ import (
 
 // NodeDialer connects to instances with turns through their nodes; see package portstream.
 type NodeDialer interface {
-	// Dial connects to an instance, which has a timeout to accept. An error of the link wraps portstream.ErrLink.
-	Dial(ctx context.Context, node, instance string, timeout time.Duration) (net.Conn, error)
+	// Dial connects to an address of an instance, which has a timeout to accept. An error of the link wraps portstream.ErrLink.
+	Dial(ctx context.Context, node, instance, address string, timeout time.Duration) (net.Conn, error)
 	// Watch returns a function that reports whether the link that carries a node's connections now has been cut.
 	Watch(node string) (isCut func() bool)
 }
@@ -28,16 +28,14 @@ func (i *instance) isBehindNode() bool {
 	return i.hasTurns && i.cfg.Nodes != nil && i.node != i.cfg.Node && i.cfg.Cluster.State().RoutesTurnsThroughNodes()
 }
 
-// dialOnce opens a connection to one of the instance's addresses. Its node leads only to the main one.
+// dialOnce opens a connection to one of the instance's addresses.
 func (i *instance) dialOnce(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
-	switch {
-	case !i.isBehindNode():
-		dialer := net.Dialer{Timeout: timeout, KeepAliveConfig: instanceKeepAlive}
-		return dialer.DialContext(ctx, "tcp", address)
-	case address != i.addr:
-		return nil, errOtherPort
+	if i.isBehindNode() {
+		return i.cfg.Nodes.Dial(ctx, i.node, i.id, address, timeout)
 	}
-	return i.cfg.Nodes.Dial(ctx, i.node, i.id, timeout)
+
+	dialer := net.Dialer{Timeout: timeout, KeepAliveConfig: instanceKeepAlive}
+	return dialer.DialContext(ctx, "tcp", address)
 }
 
 // watchLink returns [upConn].isLinkCut for a connection that has just been opened.
@@ -67,7 +65,7 @@ func (p *prober) probeInstance(i *instance, within time.Duration) probeResult {
 
 	ctx, cancel := context.WithTimeout(p.life, within)
 	defer cancel()
-	nc, err := p.cfg.Nodes.Dial(ctx, i.node, i.id, within)
+	nc, err := p.cfg.Nodes.Dial(ctx, i.node, i.id, i.addr, within)
 	switch {
 	case err == nil:
 		_ = nc.Close() // nothing was sent

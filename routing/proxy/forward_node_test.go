@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -103,6 +104,39 @@ func TestTurnsAndStreamsGoThroughTheOwnersNode(t *testing.T) {
 			}
 			f.wantFailures("n", 0)
 		})
+	}
+}
+
+func TestATargetPortGoesThroughTheInstancesNode(t *testing.T) {
+	const site, ssh = 3000, 22
+	listeners, fronts := []fsm.Listener{{}}, map[int]string{}
+	for _, target := range []int{site, ssh} {
+		var port int
+		port, fronts[target] = tcpPort(t)
+		listeners = append(listeners, fsm.Listener{Port: port, Protocol: fsm.ProtocolTCP, TargetPort: target})
+	}
+
+	f := newLinkedFleet(t, fsm.Service{Listeners: listeners}, echoesLinkedTurn)
+	owner, _ := f.State().Instances.Get("n")
+	second := f.listenAt("127.0.0.1:0", func(c *rawConn) { c.say("SSH-2.0") }).addr
+
+	var ports fsm.PublishedPorts
+	for target, address := range map[int]string{site: owner.Address, ssh: second} {
+		ports = append(ports, fsm.PublishedPort{Container: target, Node: int(netip.MustParseAddrPort(address).Port())})
+	}
+	f.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "n", Address: owner.Address, Ports: &ports}}})
+	f.SetShare("web", 100)
+	f.sync()
+
+	dial(t, fronts[ssh]).expect("SSH-2.0")
+	if f.stream.Load() == nil {
+		t.Error("the proxy has dialled the further port itself")
+	}
+
+	toSite := dial(t, fronts[site])
+	_, _ = io.WriteString(toSite, postTo("/", "{}")) // the proxy may have closed already
+	if got, _ := io.ReadAll(toSite); len(got) > 0 {
+		t.Errorf("raw bytes have reached the handler of turns: %q", got)
 	}
 }
 

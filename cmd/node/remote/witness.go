@@ -57,7 +57,7 @@ type Prober interface {
 
 // NodeDialer connects to an instance with turns through its node; see [portstream.Sessions].
 type NodeDialer interface {
-	Dial(ctx context.Context, node, instance string, timeout time.Duration) (net.Conn, error)
+	Dial(ctx context.Context, node, instance, address string, timeout time.Duration) (net.Conn, error)
 }
 
 // Witness has an unhealthy instance checked by a node other than its own. Only the id of
@@ -164,8 +164,8 @@ func (w *Witness) check(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck)
 	return w.agent.Ask(ctx, i.Address, c)
 }
 
-// checkThroughNode checks an instance with turns. Its node leads only to the main port, and a check that has got no word
-// from that node says nothing about the instance.
+// checkThroughNode checks an instance with turns. Its node does not lead to a check's own port, and a check that has got
+// no word from that node says nothing about the instance.
 func (w *Witness) checkThroughNode(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) error {
 	if c.Port != 0 {
 		return driver.ErrNotChecked
@@ -173,7 +173,7 @@ func (w *Witness) checkThroughNode(ctx context.Context, i *fsm.Instance, c fsm.H
 
 	var hasReachedNode atomic.Bool
 	dial := func(ctx context.Context) (net.Conn, error) {
-		conn, err := w.nodes.Dial(ctx, i.Node, i.ID, c.Timeout.Std()/2) // so that the node can report a timeout
+		conn, err := w.nodes.Dial(ctx, i.Node, i.ID, i.Address, c.Timeout.Std()/2) // so that the node can report a timeout
 		hasReachedNode.Store(!errors.Is(err, portstream.ErrLink) && !errors.Is(err, context.Canceled))
 		return conn, err
 	}

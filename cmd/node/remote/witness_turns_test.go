@@ -22,7 +22,7 @@ func (local) AskThrough(ctx context.Context, dial func(context.Context) (net.Con
 // dialResult is a node that responds to each dial with an error, or nil.
 type dialResult struct{ err error }
 
-func (d dialResult) Dial(context.Context, string, string, time.Duration) (net.Conn, error) {
+func (d dialResult) Dial(context.Context, string, string, string, time.Duration) (net.Conn, error) {
 	return nil, d.err
 }
 
