@@ -20,7 +20,8 @@ func turnsExposed(d *diagnosis) {
 		}
 
 		if exposed > 0 {
-			d.report(g.Name, time.Time{}, "run `paceline group restart "+g.Name+"`; new instances listen on loopback",
+			hint := "make sure that a process listens on $PACELINE_ADDRESS, and not on 0.0.0.0; then: paceline group restart " + g.Name
+			d.report(g.Name, time.Time{}, hint,
 				"group %s has %s with turns that other machines can reach", g.Name, format.Count(exposed, "instance"))
 		}
 	}

@@ -17,5 +17,6 @@ func TestTurnsExposed(t *testing.T) {
 	c.Run("lots", "old", "n2", "10.0.0.2:20001", fsm.Healthy)
 	p := c.findingsOfLots()["turns_exposed"]
 	contains(t, p.Message, "group lots has 1 instance with turns that other machines can reach")
+	contains(t, p.Hint, "not on 0.0.0.0")
 	contains(t, p.Hint, "paceline group restart lots")
 }
