@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/credentials"
 	"github.com/pacelinehq/paceline/cmd/node/memlimit"
+	"github.com/pacelinehq/paceline/cmd/node/privatenet"
 	"github.com/pacelinehq/paceline/cmd/node/upgrade"
 )
 
@@ -76,6 +77,10 @@ they change. SIGHUP reloads them at once, and the token file too.`,
 				return err
 			}
 			cfg.File = file
+
+			if cfg.Network, err = privatenet.Load("/"); err != nil {
+				return err
+			}
 			return runAgent(cmd.Context(), cfg, append(warnings, unknownVariables(cmd.Flags(), os.Environ())...))
 		},
 	}

@@ -24,7 +24,10 @@ func TestWithoutXDS(t *testing.T) {
 
 // The commands that run nodes end as all others do when their command line is wrong.
 func TestUsageErrors(t *testing.T) {
-	for _, line := range []string{"agent x", "dev x", "demo x", "demo locks x", "recover x", "recover", "dev --nodes 0", "agent --nodes 3"} {
+	for _, line := range []string{
+		"agent x", "dev x", "demo x", "demo locks x", "recover x", "recover", "dev --nodes 0", "agent --nodes 3",
+		"network setup n1.test", "network setup --subnet x", "network setup --address x", "network remove", "network undo x",
+	} {
 		root := app.NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
 		if code := cli.Run(t.Context(), root, strings.Fields(line)); code != exit.Usage {
 			t.Errorf("paceline %s: exit code %d, want %d", line, code, exit.Usage)

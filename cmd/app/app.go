@@ -58,12 +58,12 @@ func NewRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 	root := cli.New(o)
 
 	agent, dev, demo, recovery := agentCommand(o.Version, added), devCommand(o.Version), demoCommand(), recoverCommand()
-	inPlace := upgradeCommand(o.Version)
+	inPlace, network := upgradeCommand(o.Version), networkCommand()
 	if runtime.GOOS == "windows" {
-		refuseOnWindows(agent, dev, demo, recovery, inPlace)
+		refuseOnWindows(agent, dev, demo, recovery, inPlace, network)
 	}
 
-	root.AddCommand(agent, keygenCommand(), newCommand(), docsCommand(), dev, demo, recovery, inPlace, sampleCommand())
+	root.AddCommand(agent, keygenCommand(), newCommand(), docsCommand(), dev, demo, recovery, inPlace, network, sampleCommand())
 	groupCommands(root)
 	return root
 }

@@ -17,7 +17,7 @@ var topics = []struct {
 	{"Scaling", []string{"autoscaler", "backtest", "cost", "decision", "history", "metrics", "policy", "pool"}},
 	{"Traffic", []string{"certificate", "service", "session"}},
 	{"Data", []string{"backup", "durable", "job", "keyspace", "kv", "set-aside", "shard", "volume"}},
-	{"Cluster", []string{"agent", "cluster", "keygen", "node", "recover", "upgrade"}},
+	{"Cluster", []string{"agent", "cluster", "keygen", "network", "node", "recover", "upgrade"}},
 	{"Monitoring", []string{"events", "health", "notifier", "top", "ui"}},
 	{"Access", []string{"audit", "login", "logout", "token"}},
 	{otherTopic, []string{"api", "demo", "docs", "sample", "version"}},

@@ -31,6 +31,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"durable", "verb create, verb update", "set does both"},
 	{"instance", "verb create, verb update, verb delete", "a group owns its instances: launch resizes it, and stop gets a replacement"},
 	{"kv session.data", "verb create, verb update", "put with --create-only or --if-revision does both"},
+	{"network", "verb list, verb get, verb create, verb update, verb delete", "a machine has one, which setup and undo change"},
 	{"node", "verb create, verb update", "a node joins by itself, and has its settings from its own flags"},
 	{"rollout", "verb create, verb update, verb delete", "rollouts are the history of a group's changes"},
 	{"runs", "verb create, verb update, verb delete", "paceline run starts one, and it then is history"},
@@ -55,11 +56,14 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"keyspace.lookup", "completion of KEY", "any key has a shard, also one that does not exist"},
 	{"kv.put", "completion of VALUE", "any text"},
 	{"login", "completion of URL", "no cluster is known yet"},
+	{"network.remove", "completion of ADDRESS", "any address"},
+	{"network.setup", "completion of MACHINE", "any address"},
 	{"metrics.push", "completion of METRIC=VALUE", "any metric"},
 
 	{"agent dev sample ui", "JSON", "a server, which has no result"},
 	{"demo demo.compose demo.fleet demo.locks demo.shards", "JSON", "a presentation for people"},
 	{"recover upgrade", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
+	{"network.remove network.setup network.show network.undo", "JSON", "it has JSON as keygen does, but needs root and a machine of its own"},
 	{"durable.restore", "JSON", "it prints as durable import does, but needs the backup of a real store"},
 	{"exec compose.exec session.data.get", "JSON", "the output is the user's own, byte for byte"},
 }

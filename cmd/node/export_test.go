@@ -59,3 +59,6 @@ func LacksInterface(previous, toPeers, byDefault, cidr string) bool {
 	subnet.IP = ip
 	return routes{toPeers, byDefault, []*net.IPNet{subnet}}.lackInterfaceOf(previous)
 }
+
+// ClosedPorts is closedPorts.
+var ClosedPorts = closedPorts

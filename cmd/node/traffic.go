@@ -186,7 +186,7 @@ func (n *Node) newInternalPorts() error {
 	n.internal = internalport.New(cfg)
 
 	unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.internal) }
-	n.components.add(component{name: "internal ports", on: hooks{serve: n.loops.start(n.internal.Run)}, checks: []conditions.Check{conditions.Ports(unopened)}})
+	n.components.add(component{name: "internal ports", on: hooks{serve: n.loops.start(n.internal.Run)}, checks: []conditions.Check{conditions.Ports(unopened), n.checkFirewall}})
 	return nil
 }
 

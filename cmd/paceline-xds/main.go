@@ -23,7 +23,7 @@ func main() { os.Exit(app.Main(version, xdsServer())) }
 
 // xdsServer is what the program adds to its node.
 func xdsServer() *config.AddedServer {
-	return &config.AddedServer{Flag: "xds-addr", Use: "xDS server", Port: 54, Serve: serve}
+	return &config.AddedServer{Flag: "xds-addr", Use: "xDS server", Port: config.XDSPort, Serve: serve}
 }
 
 // stopTimeout bounds the end of the server: its clients are told, and go on with

@@ -14,7 +14,7 @@ description: |
   Paceline keeps groups of processes or containers running on 3 to 50 machines,
   autoscales them, rolls out new versions and load-balances their traffic.
 depends: [passwd]
-recommends: [ca-certificates]
+recommends: [ca-certificates, iproute2, nftables, wireguard-tools]
 
 scripts:
   postinstall: deploy/deb/postinst

@@ -21,6 +21,7 @@ need iproute2 /usr/sbin/ip
 need iptables /usr/sbin/iptables
 need mariadb-client /usr/bin/mariadb-dump
 need mariadb-server-core /usr/sbin/mariadbd # unlike mariadb-server, it has no service
+need nftables /usr/sbin/nft
 need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
@@ -30,6 +31,8 @@ need php8.2-fpm /usr/sbin/php-fpm8.2
 need postgresql-15 /usr/lib/postgresql/15/bin/postgres
 need prometheus /usr/bin/prometheus
 need redis-server /usr/bin/redis-server
+need wireguard-go /usr/bin/wireguard-go
+need wireguard-tools /usr/bin/wg-quick
 need_module gunicorn gunicorn
 need_module python3-django django
 need_module python3-grpc-tools grpc_tools.protoc

@@ -230,7 +230,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionStoreFull:     {"its store cannot grow", "delete keys or keyspaces, or free disk space on node NODE; the store resumes by itself"},
 	fsm.ConditionStoreSetAside: {"a damaged store was replaced", "check the disk of node NODE. If you renamed that directory yourself or accepted a loss, it may have the only copy of some keys; delete it only when no key is missing"},
 	fsm.ConditionDriverDown:    {"driver SUBJECT is down", "fix the cause, such as a stopped Docker or provisioner, and check the log of node NODE"},
-	fsm.ConditionPortNotOpen:   {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
+	fsm.ConditionPortNotOpen:   {"a service is unreachable", "on node NODE, stop the program that uses the port, or open it if the firewall closes it; or give the service another port"},
 	fsm.ConditionMemoryLow:     {"memory for keys is running low", memoryRemedy},
 	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused, except in small keyspaces", memoryRemedy},
 

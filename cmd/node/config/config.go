@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cmd/node/privatenet"
 )
 
 // Config is the configuration of one node. Its flags, its environment
@@ -26,6 +27,8 @@ type Config struct {
 	BackupDir string
 	// File is the YAML file that the settings were read from, if any.
 	File string
+	// Network is the machine's private network, or nil. It is not a flag.
+	Network *privatenet.Network
 
 	// Bind and PortBase give every listener its address that has none of its
 	// own; see listeners.

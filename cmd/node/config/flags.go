@@ -34,8 +34,8 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.TrafficAddr, "traffic-addr", c.TrafficAddr, "listen address for HTTP traffic to services, or \"off\"; services with their own ports listen on the same host (default: --bind, at --port-base + 80)")
 	f.StringVar(&c.RedisAddr, "redis-addr", c.RedisAddr, "listen address for Redis clients, or \"off\" (default: the API's host, at --port-base + 5)")
 	f.StringVar(&c.RedisClusterAddr, "redis-cluster-addr", c.RedisClusterAddr, "listen address for Redis Cluster clients, which are redirected to the node that holds a key, or \"off\" (default: the API's host, at --port-base + 6)")
-	f.StringVar(&c.Advertise, "advertise", c.Advertise, "IP address to advertise to other nodes, or \"auto\" for the one that routes to the --join peers or, without any, that of the default route")
-	f.StringVar(&c.PublicAPI, "public-api", c.PublicAPI, "host:port at which clients reach the API (default: the advertised address)")
+	f.StringVar(&c.Advertise, "advertise", c.Advertise, "IP address to advertise to other nodes, or \"auto\" for its address from \"paceline network setup\", or else the one that routes to the --join peers or, without any, that of the default route")
+	f.StringVar(&c.PublicAPI, "public-api", c.PublicAPI, "host:port at which clients reach the API (default: the advertised address, or the public one with the tunnel of \"paceline network\")")
 
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", cmp.Or(c.BootstrapExpect, 1), "number of nodes to wait for before bootstrapping the cluster; must be the same on all of them")
 	f.StringSliceVar(&c.Join, "join", c.Join, "addresses of nodes to join, the same on all bootstrapping nodes (gossip port, or Raft port if the cluster has a key); or an invitation from \"paceline node invite\"")

@@ -8,13 +8,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 )
 
 // DefaultInternalAddr is where a node opens the ports of internal services, unless --internal-addr names another address.
 const DefaultInternalAddr = "127.0.0.1"
-
-// sharedAddressSpace is that of RFC 6598, which Tailscale uses.
-var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // internalFlags defines the flags for internal services.
 func (c *Config) internalFlags(f *pflag.FlagSet) {
@@ -75,6 +73,5 @@ func (c *Config) PrivateInstances() bool {
 	if err != nil {
 		return host == "localhost"
 	}
-	ip = ip.Unmap()
-	return ip.IsLoopback() || ip.IsPrivate() || sharedAddressSpace.Contains(ip)
+	return nodeaddr.IsPrivate(ip)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 	"github.com/pacelinehq/paceline/scaling/pool/provider"
 	"github.com/pacelinehq/paceline/scaling/pool/provider/command"
 )
@@ -80,6 +81,6 @@ func isSafeDownloadURL(text string) bool {
 	}
 
 	ip, err := netip.ParseAddr(u.Hostname())
-	isPrivate := err == nil && (ip.IsPrivate() || ip.IsLoopback() || sharedAddressSpace.Contains(ip))
+	isPrivate := err == nil && nodeaddr.IsPrivate(ip)
 	return u.Scheme == "https" || (u.Scheme == "http" && isPrivate)
 }

@@ -78,6 +78,7 @@ func (c *Config) Normalise() error {
 	}
 	c.checkHold(bad)
 	c.checkBinds(bad)
+	c.useNetwork(bad)
 	c.checkOpen(bad)
 	c.checkTraffic(bad)
 	c.checkHTTPS(bad)
