@@ -43,9 +43,9 @@ type Node struct {
 	HTTP string `json:"http,omitempty"`
 	// HTTPS is the address of the listener for services with HTTPS; empty if there is none.
 	HTTPS string `json:"https,omitempty"`
-	// PrivateInstances is true if the node may run instances of internal or restricted services: its instances listen on a private
-	// address, or it has --allow-public-instances. If false, such instances are moved off it. It is omitted until the
-	// node has reported it, at feature level 11; until then the node gets no such instances, and keeps those it has.
+	// PrivateInstances is true if the node starts instances: they listen on a private address, or it has
+	// --allow-public-instances. If false, it starts none, and those of internal or restricted services are moved off it. It is
+	// omitted until the node has reported it, at feature level 11; until then the node gets no such instances, and keeps those it has.
 	PrivateInstances *bool  `json:"privateInstances,omitempty"`
 	Version          string `json:"version"`
 	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader, until the node

@@ -20,7 +20,7 @@ const launchPath = "/v1/groups/shop/instances"
 func (a *api) addShop(change func(*fsm.Template, *fsm.Group)) {
 	small := fsm.Resources{CPU: 1, MemoryMiB: 1024}
 	a.cluster.Node(fsm.Node{Name: "n2", Zone: "b", Resources: small})
-	a.cluster.Node(fsm.Node{Name: "n3", Zone: "c", Resources: small, PrivateInstances: new(false)})
+	a.cluster.Node(fsm.Node{Name: "n3", Zone: "c", Resources: small})
 
 	t := fsm.Template{Name: "shop", Driver: "process", Command: fsm.SampleCommand, Resources: fsm.Resources{CPU: 1}}
 	g := fsm.Group{Name: "shop", Template: "shop", MaxSize: 3}

@@ -48,6 +48,23 @@ func TestInternalInstancesLeavePublicAddresses(t *testing.T) {
 	w.wantNodes(map[string]int{"n4": 3})
 }
 
+func TestPublicNodesKeepTheirInstancesAndGetNoNewOnes(t *testing.T) {
+	for name, u := range map[string]fsm.Update{"with a surge": {}, "stopping first": {MaxSurge: new(0), MaxUnavailable: 1}} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 3, u)
+			w.must(t, reported("n1", false), reported("n2", false), reported("n3", false))
+			w.deploy(good)
+			w.run(time.Minute)
+			w.serving(map[int]int{1: 3})
+			w.wantNodes(map[string]int{"n1": 1, "n2": 1, "n3": 1})
+
+			w.must(t, reported("n1", true), reported("n2", true), reported("n3", true))
+			w.until(fsm.RolloutSucceeded)
+			w.serving(map[int]int{2: 3})
+		})
+	}
+}
+
 func TestDrainPreviewNamesPublicNodes(t *testing.T) {
 	g := group("db", 1, 1, 2)
 	makeInternal(&g.Group)

@@ -86,7 +86,7 @@ func dockerConfig(flags *config.Config, dir string, log *slog.Logger) (docker.Co
 	cfg := docker.Config{
 		Socket: c.Socket, Dir: dir, Node: flags.Name,
 		Images: flags.Allows().Images, Networks: c.Networks, TrustsDeployers: flags.TrustDeployers,
-		Host: flags.InstanceHost(), HostIsPublic: !flags.PrivateInstances(), Logger: log,
+		Host: flags.InstanceHost(), Logger: log,
 	}
 	uid, gid, err := flags.User()
 	if err != nil {

@@ -55,6 +55,7 @@ func (n *Node) newAgent() error {
 		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Secrets: n.cluster, Volumes: n.volumes, KeysPort: n.cfg.KeysPort,
 		Proxies: n.remote.inFlight, Activity: n.env.Activity, InternalPorts: n.env.InternalPorts,
 		Metrics: n.sampler.Measured, SampleEvery: n.sampler.Every(), Logger: n.log, Registerer: n.reg,
+		IsPublic:   !*n.row.PrivateInstances,
 		SeemsAlive: func(node string) bool { return seemsAlive(n.cluster.State(), n.cluster.Status().Members, node) },
 	}
 	if cfg.Activity == nil {

@@ -18,11 +18,11 @@ const rebalancedWithin = 15 * time.Minute
 func capacityHint(g *fsm.Group) string {
 	switch {
 	case g.Service.IsInternal():
-		return "an internal service needs capacity on nodes that allow it; see INTERNAL in: paceline node list -o wide"
+		return "an internal service needs capacity on nodes that allow it; see INSTANCES in: paceline node list -o wide"
 	case g.Service.IsRestricted():
-		return "a service with access rules needs capacity on nodes that allow internal services; see INTERNAL in: paceline node list -o wide"
+		return "a service with access rules needs capacity on nodes with a private address; see INSTANCES in: paceline node list -o wide"
 	case g.Project != "":
-		return "a project needs capacity on nodes with a private address; see INTERNAL in: paceline node list -o wide"
+		return "a project needs capacity on nodes with a private address; see INSTANCES in: paceline node list -o wide"
 	case g.EveryNode:
 		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
 	case len(g.NodeLabels) > 0:

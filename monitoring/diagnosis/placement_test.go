@@ -22,7 +22,7 @@ func TestInternalInstancesThatCannotLeaveAPublicAddress(t *testing.T) {
 	public := *n1
 	public.PrivateInstances = new(false)
 	c.Must(fsm.RegisterNode{Node: public})
-	c.expect("instances_misplaced web")
+	c.expect("public_address n1", "instances_misplaced web")
 }
 
 func TestNodeLabelsThatMatchNoNode(t *testing.T) {

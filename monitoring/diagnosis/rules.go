@@ -75,6 +75,7 @@ var rules = []Rule{
 	{string(fsm.ConditionReplicaRepaired), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
+	{"public_address", warning, client.ProblemNode, publicAddress},
 	{"instance_address_missing", warning, client.ProblemNode, instanceAddressMissing},
 	{trafficRefused, problem, client.ProblemNode, trafficShed},
 	{trafficBudgetLow, warning, client.ProblemNode, trafficShed},

@@ -3,14 +3,15 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
-const privateNodeHint = "give nodes a private --instance-address, then restart the group; if a firewall protects their instances, start them with --allow-public-instances"
+const privateNodeHint = "restart the nodes with " + permit.PrivateFlags + "; then restart the groups"
 
 func groupInMaintenance(d *diagnosis) {
 	for name, m := range d.State.Maintenances.All() {
@@ -18,16 +19,26 @@ func groupInMaintenance(d *diagnosis) {
 	}
 }
 
-// noPrivateNode reports a private group that selects only nodes that would expose its instances. More
+// publicAddress reports a node that starts no instance, also before any group needs one.
+func publicAddress(d *diagnosis) {
+	for name, n := range d.State.Nodes.All() {
+		isRefused := func(driver string) bool { return permit.IsPublic(n, &fsm.Template{Driver: driver}) }
+		if n.State != fsm.NodeStateDown && slices.ContainsFunc(n.Drivers, isRefused) {
+			d.report(name, time.Time{}, privateNodeHint, "node %s starts no instances: they would listen on a public address", name)
+		}
+	}
+}
+
+// noPrivateNode reports a group that selects only nodes that would expose its instances. More
 // capacity would not help, so it takes the place of no_capacity.
 func noPrivateNode(d *diagnosis) {
 	for _, g := range d.groups {
-		if !g.IsPrivate() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
+		if g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
 			continue
 		}
 
-		exposing, hasOther := d.nodesFor(g.Group)
-		if len(exposing) == 0 || hasOther {
+		exposing := d.onlyPublicNodes(g.Group)
+		if len(exposing) == 0 {
 			continue
 		}
 
@@ -36,13 +47,8 @@ func noPrivateNode(d *diagnosis) {
 			detail += ", and the group still has " + format.Count(g.active, "instance")
 		}
 
-		what := "the " + privacyOf(g.Service) + " service of group " + g.Name
-		if !g.Service.NeedsPrivateNodes() {
-			what = "group " + g.Name + ", whose ports are for project " + g.Project
-		}
-
 		g.lacksRoom = true
-		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run %s: %s", what, detail)
+		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run group %s: %s", g.Name, detail)
 	}
 }
 
@@ -54,18 +60,19 @@ func privacyOf(s *fsm.Service) string {
 	return "restricted"
 }
 
-// nodesFor lists the ready nodes that a group selects but that would expose it, and reports whether it selects others.
-func (d *diagnosis) nodesFor(g *fsm.Group) (exposing []string, hasOther bool) {
+// onlyPublicNodes lists the ready nodes that a group selects if all of them would expose it, and otherwise none.
+func (d *diagnosis) onlyPublicNodes(g *fsm.Group) (exposing []string) {
+	t, err := d.State.TemplateAt(g.Template, g.Version)
 	for name, n := range d.State.Nodes.All() {
 		switch {
 		case n.State != fsm.NodeStateReady || !g.Selects(n):
-		case g.IsExposedOn(n):
+		case g.IsExposedOn(n) || (err == nil && permit.IsPublic(n, t)):
 			exposing = append(exposing, name)
 		default:
-			hasOther = true
+			return nil
 		}
 	}
-	return exposing, hasOther
+	return exposing
 }
 
 // linkMissing reports a group that cannot launch, because a service that it links is gone or no longer internal.

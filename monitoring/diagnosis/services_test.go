@@ -28,15 +28,15 @@ func TestInternalServiceWithoutAPrivateNode(t *testing.T) {
 	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
 	report("n1", false)
 	report("n2", false)
-	c.expect() // n3 has not reported yet
+	c.expect("public_address n1", "public_address n2") // n3 has not reported yet
 
 	report("n3", false)
 	c.Must(fsm.SetDesired{Group: "db", To: 1})
 	c.pass(time.Minute)
-	c.expect("no_private_node db")
+	c.expect("no_private_node db", "no_private_node web", "public_address n1", "public_address n2", "public_address n3")
 
 	report("n3", true)
-	c.expect("no_capacity db")
+	c.expect("no_capacity db", "public_address n1", "public_address n2")
 }
 
 func TestLinkToAMissingService(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 func groupUnlaunchable(d *diagnosis) {
 	for _, g := range d.groups {
 		t, err := d.State.TemplateAt(g.Template, g.Version)
-		if err != nil || g.Deleting || g.MaxSize == 0 {
+		if err != nil || g.Deleting || g.MaxSize == 0 || len(d.onlyPublicNodes(g.Group)) > 0 { // which is no_private_node
 			continue
 		}
 

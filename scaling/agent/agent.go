@@ -61,6 +61,8 @@ type Config struct {
 	Incarnation uint64
 	Cluster     fsm.Cluster
 	Drivers     []driver.Driver
+	// IsPublic says that instances would listen on a public address. The agent then starts none, but keeps those that run.
+	IsPublic bool
 	// Secrets opens those of templates; without it instances that have some are not started.
 	Secrets Secrets
 	// SecretsDir keeps the encrypted secrets of each launch, to mask its output. Without it,

@@ -160,9 +160,10 @@ type world struct {
 	epoch   uint64
 	// secretsDir outlives the agent, as a data directory does.
 	secretsDir string
-	// proxies and internalPorts are given to the next agent that starts.
+	// proxies, internalPorts and isPublic are given to the next agent that starts.
 	proxies       agent.Proxies
 	internalPorts agent.InternalPorts
+	isPublic      bool
 
 	mu      sync.Mutex
 	sick    map[string]error
@@ -286,7 +287,7 @@ func (w *world) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
-		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
+		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState, IsPublic: w.isPublic,
 		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies, InternalPorts: w.internalPorts, KeysPort: 7707, Activity: w.onActivity,
 		SeemsAlive: func(string) bool { return !w.othersSeemDead.Load() },
 		Metrics: func(_, id, metric string, v float64) {

@@ -25,6 +25,22 @@ func (w *world) comeBack() {
 	w.start()
 }
 
+func TestAPublicNodeAdoptsButStartsNothing(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchAndWait("i1")
+		w.shutDown()
+		w.isPublic = true
+		w.comeBack()
+		w.launchAndWait("i2")
+
+		refused := w.want(t, "i2", fsm.Failed, fsm.Unknown)
+		wantInReason(t, refused, "on a public address")
+		if !refused.NodeFault || w.runs("i2") || !w.runs("i1") {
+			t.Errorf("i1 runs: %t; i2 is %+v", w.runs("i1"), refused)
+		}
+	})
+}
+
 func TestARestartedNodeAdoptsWhatRuns(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.launchAndWait("i1", "i2", "i3")

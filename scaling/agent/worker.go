@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -189,6 +190,10 @@ func (w *worker) launch(ctx context.Context) (driver.Status, error) {
 	if !ok {
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not available on node %s", w.agent.cfg.Node)
 	}
+	if w.agent.cfg.IsPublic && t.Driver != fsm.DriverWebhook { // a leader of the previous release still places instances here
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "would start it on a public address; it needs %s", permit.PrivateFlags)
+	}
+
 	select {
 	case w.agent.starts[t.Driver] <- struct{}{}:
 		defer func() { <-w.agent.starts[t.Driver] }()

@@ -18,8 +18,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// internalCell returns the INTERNAL cell: whether a node may run instances of internal services.
-func internalCell(n *fsm.Node) string {
+// instancesCell returns the INSTANCES cell: whether a node starts instances at its address.
+func instancesCell(n *fsm.Node) string {
 	switch {
 	case n.PrivateInstances == nil:
 		return "-"
@@ -44,7 +44,7 @@ func nodeView(out *output.Printer, showsListeners bool) output.View[fsm.Node] {
 		{Title: "TRAFFIC", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.Traffic) }},
 		{Title: "HTTP", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTP) }},
 		{Title: "HTTPS", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTPS) }},
-		{Title: "INTERNAL", Wide: !showsListeners, Cell: internalCell},
+		{Title: "INSTANCES", Wide: !showsListeners, Cell: instancesCell},
 		{Title: "SINCE", Cell: func(n *fsm.Node) string { return out.Age(n.Since) }},
 		{Title: "REASON", Cell: nodeReason},
 	})
@@ -87,7 +87,7 @@ func nodeGet(env *command.Env) *cobra.Command {
 			return n, err
 		}))
 	cmd.Long = `Show a node and its listeners: TRAFFIC, HTTP and HTTPS are those of --traffic-addr, --http-addr and --https-addr.
-INTERNAL says whether instances of internal services may run there. They are refused if instances listen on a public
+INSTANCES says whether instances may start there. They are refused if they would listen on a public
 address and the node lacks --allow-public-instances.
 
 CPU and MEMORY are the node's capacity, and RESERVED is what the templates of its instances take of it. USED is measured,

@@ -2,8 +2,11 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"net/netip"
+	"slices"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -14,11 +17,14 @@ import (
 // DefaultInternalAddr is where a node opens the ports of internal services, unless --internal-addr names another address.
 const DefaultInternalAddr = "127.0.0.1"
 
+// lookupTimeout bounds the lookup of an --instance-address that is a host name.
+const lookupTimeout = 10 * time.Second
+
 // internalFlags defines the flags for internal services.
 func (c *Config) internalFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.InternalAddr, "internal-addr", cmp.Or(c.InternalAddr, DefaultInternalAddr), "loopback IP address on which to open the ports of internal services; nodes on one machine should have distinct ones, such as 127.0.0.2")
 	f.IntVar(&c.KeysPort, "keys-port", c.KeysPort, "port at which instances reach their durable keys, on --internal-addr and Docker's bridges; change it with a restart (default: --port-base + 7)")
-	f.BoolVar(&c.AllowPublicInstances, "allow-public-instances", c.AllowPublicInstances, "run instances of internal services even if instances listen on a public address; a firewall must then protect --instance-ports")
+	f.BoolVar(&c.AllowPublicInstances, "allow-public-instances", c.AllowPublicInstances, "start instances even if they listen on a public address; a firewall must then protect their ports")
 }
 
 // checkInternal refuses an address at which other machines would reach internal services.
@@ -61,17 +67,20 @@ func (c *Config) PortHost(internal bool) (host string, opens bool) {
 	return c.InstanceHost(), c.TrafficAddr != Off
 }
 
-// PrivateInstances reports whether the node may run instances of internal services: its instances listen on an
-// address that the internet does not route, or it has --allow-public-instances.
+// PrivateInstances reports whether the node may start instances: they listen on an address that the internet does
+// not route, or it has --allow-public-instances. A host name must have only such addresses.
 func (c *Config) PrivateInstances() bool {
 	if c.AllowPublicInstances {
 		return true
 	}
 
 	host := c.InstanceHost()
-	ip, err := netip.ParseAddr(host)
-	if err != nil {
-		return host == "localhost"
+	if host == "localhost" {
+		return true
 	}
-	return nodeaddr.IsPrivate(ip)
+
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // which asks no server for an IP address
+	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !nodeaddr.IsPrivate(ip) })
 }

@@ -3,7 +3,6 @@
 package permit
 
 import (
-	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -19,6 +18,9 @@ const All = "*"
 
 // RootDropIn says how a node under systemd becomes root. A node that is not root does not start with another --instance-user.
 const RootDropIn = "under systemd, add the drop-in root.conf: paceline docs install"
+
+// PrivateFlags says what a node needs whose instances would listen on a public address.
+const PrivateFlags = "a private address (on each machine, run: sudo paceline network setup ADDRESS...), or --allow-public-instances"
 
 // Refusal is why a node may not launch a template.
 type Refusal struct {
@@ -75,6 +77,8 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 	case n.Allows == nil:
 	case !slices.Contains(n.Drivers, t.Driver):
 		r = Refusal{"does not have the " + t.Driver + " driver", driverFlags(t.Driver)}
+	case IsPublic(n, t):
+		r = Refusal{"would start instances on a public address", PrivateFlags}
 	case t.Artifact != "" && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded programs", "--trust-deployers or --allow-artifacts"}
 	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
@@ -85,6 +89,12 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 		r = refusesProcess(n.Allows, t)
 	}
 	return r, r.Reason != ""
+}
+
+// IsPublic reports whether a node is known to refuse a template because its instances would listen on a public address.
+// The machines of the webhook driver have addresses of their own.
+func IsPublic(n *fsm.Node, t *fsm.Template) bool {
+	return n.PrivateInstances != nil && !*n.PrivateInstances && t.Driver != fsm.DriverWebhook
 }
 
 func driverFlags(driver string) string {
@@ -109,16 +119,6 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 		return Refusal{"does not allow root in containers", "--trust-deployers"}
 	}
 
-	const privateFlags = "a private --instance-address, or --allow-public-instances"
-	isPublic := n.PrivateInstances != nil && !*n.PrivateInstances
-	isFurther := func(port int) bool { return t.Networking == nil || port != t.Networking.ContainerPort }
-	if slices.ContainsFunc(t.ContainerOrDefault().Ports, isFurther) && isPublic {
-		return Refusal{"would publish container.ports on a public address", privateFlags}
-	}
-	if checksFurtherPort(t) && isPublic {
-		return Refusal{"would publish the port of a traffic check or catch-up check on a public address", privateFlags}
-	}
-
 	if at := t.MountInVolume(); at != "" && !n.Allows.Root {
 		return Refusal{"does not allow the mount at " + at + " inside a volume", "--trust-deployers"}
 	}
@@ -129,17 +129,6 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 		}
 	}
 	return Refusal{}
-}
-
-// checksFurtherPort reports whether a check names another port than the container's main one. It is false if the image
-// decides the main port, which only the node knows.
-func checksFurtherPort(t *fsm.Template) bool {
-	if t.Networking == nil {
-		return false
-	}
-
-	mainPort := cmp.Or(t.Networking.ContainerPort, t.Networking.Port)
-	return mainPort != 0 && slices.ContainsFunc(t.CheckedPorts(), func(port int) bool { return port != mainPort })
 }
 
 func refusesProcess(allows *fsm.NodeAllows, t *fsm.Template) Refusal {

@@ -54,27 +54,21 @@ func TestAGroupIsUnlaunchableOnlyIfAllItsNodesRefuse(t *testing.T) {
 	}
 }
 
-func TestAPublicNodeRefusesTheFurtherPortOfACheck(t *testing.T) {
+func TestAPublicNodeRefusesAllButMachines(t *testing.T) {
 	for name, c := range map[string]struct {
-		isPrivate     bool
-		main, checked int
-		want          bool
+		isPrivate *bool
+		driver    string
+		want      bool
 	}{
-		"a further port":         {false, 5432, 8008, true},
-		"on a private node":      {true, 5432, 8008, false},
-		"the main port":          {false, 5432, 5432, false},
-		"no port":                {false, 5432, 0, false},
-		"only the node can tell": {false, 0, 8008, false},
+		"a process":        {new(false), "process", true},
+		"a container":      {new(false), fsm.DriverDocker, true},
+		"a machine":        {new(false), fsm.DriverWebhook, false},
+		"a private node":   {new(true), "process", false},
+		"not yet reported": {nil, "process", false},
 	} {
-		n := &fsm.Node{
-			Drivers: []string{fsm.DriverDocker}, PrivateInstances: new(c.isPrivate),
-			Allows: &fsm.NodeAllows{Images: []string{permit.All}, Root: true},
-		}
-		template := &fsm.Template{
-			Driver: fsm.DriverDocker, Image: "app", Networking: &fsm.Networking{ContainerPort: c.main},
-			TrafficCheck: &fsm.HealthCheck{Type: fsm.CheckHTTP, Port: c.checked},
-		}
-		if r, refuses := permit.Refuses(n, template); refuses != c.want {
+		n := &fsm.Node{Drivers: []string{c.driver}, PrivateInstances: c.isPrivate, Allows: &fsm.NodeAllows{Images: []string{permit.All}, Root: true}}
+		r, refuses := permit.Refuses(n, &fsm.Template{Driver: c.driver, Image: "app"})
+		if refuses != c.want || strings.Contains(r.Flags, "paceline network setup") != c.want {
 			t.Errorf("%s: got %+v, want a refusal: %t", name, r, c.want)
 		}
 	}

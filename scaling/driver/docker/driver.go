@@ -57,8 +57,6 @@ type Config struct {
 	// MaxLimits are the highest ulimits that containers get, by name, and under "pids" their most processes. -1 is no bound, and
 	// a name that is absent has a default.
 	MaxLimits map[string]int64
-	// HostIsPublic refuses to publish more than one port of a container.
-	HostIsPublic bool
 	// Host is the IP address on which ports from PortMin to PortMax are published.
 	Host             string
 	PortMin, PortMax int

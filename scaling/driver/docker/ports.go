@@ -49,18 +49,14 @@ func innerPort(s driver.Spec, img image) (port int, name string) {
 }
 
 // furtherPorts returns the container's ports to publish beside the main one.
-func (d *Driver) furtherPorts(s driver.Spec, img image, main int) ([]int, error) {
+func furtherPorts(s driver.Spec, img image, main int) []int {
 	isMain := func(port int) bool { return port == main }
 	ports := slices.DeleteFunc(slices.Clone(settingsOf(s).Ports), isMain)
-	isPublic := d.cfg.HostIsPublic && !s.Loopback
 	switch {
 	case s.Isolated:
-		return nil, nil
-	case isPublic && len(ports) > 0:
-		return nil, fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node,
-			"would publish container.ports or the port of a check on a public address; give it a private --instance-address, or --allow-public-instances")
-	case isPublic || !s.PublishExposed:
-		return ports, nil
+		return nil
+	case !s.PublishExposed:
+		return ports
 	}
 
 	for _, port := range img.exposedTCPPorts() {
@@ -68,7 +64,7 @@ func (d *Driver) furtherPorts(s driver.Spec, img image, main int) ([]int, error)
 			ports = append(ports, port)
 		}
 	}
-	return ports, nil
+	return ports
 }
 
 func (i image) exposedTCPPorts() (ports []int) {
@@ -85,10 +81,7 @@ func (i image) exposedTCPPorts() (ports []int) {
 // publish a port by a packet filter: it must get none that is in use, or that the node could not open.
 func (d *Driver) takePorts(s driver.Spec, img image) (fsm.PublishedPorts, error) {
 	main, _ := innerPort(s, img)
-	further, err := d.furtherPorts(s, img, main)
-	if err != nil {
-		return nil, err
-	}
+	further := furtherPorts(s, img, main)
 
 	var ports fsm.PublishedPorts
 	fixed := s.Port

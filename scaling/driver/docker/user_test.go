@@ -113,16 +113,6 @@ func TestAContainerGetsItsSettings(t *testing.T) {
 	_ = n.Remove(t.Context(), "set") // or its image would stay
 }
 
-func TestFurtherPortsAreNotPublishedOnAPublicAddress(t *testing.T) {
-	n := open(t)
-	n.cfg.HostIsPublic = true
-	n.reopen(t)
-
-	s := app("public", "")
-	s.Container = &fsm.Container{Ports: []int{5432}}
-	n.refuses(t, s, fsm.Unavailable, "--allow-public-instances")
-}
-
 func TestAReplacedUserIsTheOwnerOfDataThatHasKeptItsOwners(t *testing.T) {
 	n := open(t)
 	if os.Geteuid() != 0 {

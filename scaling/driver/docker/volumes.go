@@ -48,10 +48,6 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 		return err
 	}
 
-	main, _ := innerPort(s, img)
-	if _, err := d.furtherPorts(s, img, main); err != nil {
-		return err
-	}
 	_, err = d.chooseUser(ctx, s, img)
 	return err
 }

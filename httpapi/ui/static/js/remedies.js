@@ -155,7 +155,7 @@ const TABLE = [
   ['disk_low disk_full disk_slow disk_stalled value_damaged docker_disk_low log_not_applied driver_down resources_exhausted descriptor_pressure', elsewhere(MACHINE, drainNode)],
   ['store_damaged store_closed', elsewhere(MACHINE, nodeEvents)],
   ['store_full replica_slow erasure_overdue memory_low memory_full disk_limit_near disk_limit_reached restore_would_not_fit', elsewhere(MACHINE, link('Keyspaces', '/ui/keyspaces'))],
-  ['feature_level_held feature_level_not_held no_private_node no_https_listener group_unlaunchable instance_address_missing', elsewhere(FLAGS)],
+  ['feature_level_held feature_level_not_held no_private_node public_address no_https_listener group_unlaunchable instance_address_missing', elsewhere(FLAGS)],
   ['traffic_refused traffic_budget_low', elsewhere(FLAGS, link('Traffic', '/ui/traffic'))],
   ['logins_refused', elsewhere(NETWORK, link('Traffic', '/ui/traffic'))],
   ['all_nodes_drained', here(drainButton('draining'))],
