@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/monitoring/conditions"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -55,6 +56,8 @@ func (n *Node) launchObstacle(d driver.Driver) string {
 	switch {
 	case isProcess && n.cfg.ExposesDockerSocket(): // the previous release launches none either
 		return ""
+	case d.Name() != fsm.DriverWebhook && !n.cfg.PrivateInstances():
+		return "they would listen on a public address; restart the node with " + permit.PrivateFlags
 	case refusal != nil:
 		return refusal.Error() + "; fix that, or set PACELINE_ALLOW_UNCONFINED=true and restart the node"
 	}

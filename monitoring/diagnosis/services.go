@@ -22,7 +22,7 @@ func groupInMaintenance(d *diagnosis) {
 // publicAddress reports a node that starts no instance, also before any group needs one.
 func publicAddress(d *diagnosis) {
 	for name, n := range d.State.Nodes.All() {
-		isRefused := func(driver string) bool { return permit.IsPublic(n, &fsm.Template{Driver: driver}) }
+		isRefused := func(driver string) bool { return permit.IsPublic(d.State, n, &fsm.Template{Driver: driver}) }
 		if n.State != fsm.NodeStateDown && slices.ContainsFunc(n.Drivers, isRefused) {
 			d.report(name, time.Time{}, privateNodeHint, "node %s starts no instances: they would listen on a public address", name)
 		}
@@ -66,7 +66,7 @@ func (d *diagnosis) onlyPublicNodes(g *fsm.Group) (exposing []string) {
 	for name, n := range d.State.Nodes.All() {
 		switch {
 		case n.State != fsm.NodeStateReady || !g.Selects(n):
-		case g.IsExposedOn(n) || (err == nil && permit.IsPublic(n, t)):
+		case g.IsExposedOn(n) || (err == nil && permit.IsPublic(d.State, n, t)):
 			exposing = append(exposing, name)
 		default:
 			return nil

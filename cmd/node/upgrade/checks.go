@@ -11,7 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/text/format"
-	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
 // maxOldProxies bounds the proxies that keep connections beside the node's.
@@ -77,22 +76,6 @@ func (p *Process) checkRecordedLevel() error {
 	}
 	return fsm.Errorf(fsm.Conflict, "", "", "the cluster is below feature level %d; upgrade every node to %s and remove any --hold-feature-level first, "+
 		"or stop all nodes and start them with this version", fsm.OldestLevel, fsm.OldestRelease)
-}
-
-// checkPublicInstances is the successor's refusal of a node whose instances it could not start again. The message has the way
-// forward, because the predecessor adds its own hint.
-func checkPublicInstances(s *fsm.State, node string, isPrivate bool) error {
-	if isPrivate {
-		return nil
-	}
-
-	for _, i := range s.Instances.All() {
-		if i.Node == node && i.State.Active() && !s.IsMachine(i) {
-			return fsm.Errorf(fsm.Conflict, "", "", "this node's instances listen on a public address, and could not be replaced after the upgrade; "+
-				"first restart it with %s", permit.PrivateFlags)
-		}
-	}
-	return nil
 }
 
 // newestState returns the leader's state, or else this node's. An upgrade may go on with an old one: a successor that cannot

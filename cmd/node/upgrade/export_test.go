@@ -50,6 +50,3 @@ func RelayTurn(ctx context.Context, dataDir, key string, call []byte) ([]byte, e
 
 // WrittenFile is writtenFile.
 var WrittenFile = writtenFile
-
-// CheckPublicInstances is checkPublicInstances.
-var CheckPublicInstances = checkPublicInstances

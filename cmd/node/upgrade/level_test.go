@@ -13,7 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/upgrade"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestSuccessorRefusesAnOldLevelBeforeItsHello(t *testing.T) {
@@ -28,17 +27,4 @@ func TestSuccessorRefusesAnOldLevelBeforeItsHello(t *testing.T) {
 			t.Errorf("level %d: said hello: %t, error: %v", level, saidHello, err)
 		}
 	}
-}
-
-func TestSuccessorRefusesInstancesOnAPublicAddress(t *testing.T) {
-	c := fsmtest.New()
-	c.Node(fsm.Node{Name: "n1"})
-	c.Group("web", nil)
-	c.Run("web", "i1", "n1", "203.0.113.1:20000", fsm.Healthy)
-
-	if err := upgrade.CheckPublicInstances(c.State(), "n1", false); fsm.KindOf(err) != fsm.Conflict {
-		t.Errorf("a public node with an instance: %v", err)
-	}
-	must(t, upgrade.CheckPublicInstances(c.State(), "n1", true))
-	must(t, upgrade.CheckPublicInstances(c.State(), "n2", false))
 }

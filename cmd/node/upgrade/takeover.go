@@ -122,9 +122,6 @@ func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Envi
 	if err := n.AwaitStore(opening); err != nil {
 		return fmt.Errorf("its store does not open: %w", err)
 	}
-	if err := checkPublicInstances(n.Cluster().State(), p.settings.Name, cfg.PrivateInstances()); err != nil {
-		return err
-	}
 
 	select {
 	case err := <-n.Failed():

@@ -43,7 +43,7 @@ func Unlaunchable(s *fsm.State, g *fsm.Group, t *fsm.Template) (why, remedy stri
 			continue
 		}
 
-		r, refuses := Refuses(n, t)
+		r, refuses := refusesIn(s, n, t)
 		if !refuses {
 			return "", ""
 		}
@@ -68,17 +68,23 @@ func RefusesGroup(s *fsm.State, n *fsm.Node, group string) (r Refusal, refuses b
 	if err != nil {
 		return Refusal{}, false
 	}
+	return refusesIn(s, n, t)
+}
+
+// refusesIn is [Refuses] with the rule of [IsPublic], which depends on the cluster's level.
+func refusesIn(s *fsm.State, n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
+	if IsPublic(s, n, t) {
+		return Refusal{"would start instances on a public address", PrivateFlags}, true
+	}
 	return Refuses(n, t)
 }
 
-// Refuses reports whether a node is known to refuse a template.
+// Refuses reports whether a node's drivers or flags are known to refuse a template.
 func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 	switch {
 	case n.Allows == nil:
 	case !slices.Contains(n.Drivers, t.Driver):
 		r = Refusal{"does not have the " + t.Driver + " driver", driverFlags(t.Driver)}
-	case IsPublic(n, t):
-		r = Refusal{"would start instances on a public address", PrivateFlags}
 	case t.Artifact != "" && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded programs", "--trust-deployers or --allow-artifacts"}
 	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
@@ -92,9 +98,10 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 }
 
 // IsPublic reports whether a node is known to refuse a template because its instances would listen on a public address.
-// The machines of the webhook driver have addresses of their own.
-func IsPublic(n *fsm.Node, t *fsm.Template) bool {
-	return n.PrivateInstances != nil && !*n.PrivateInstances && t.Driver != fsm.DriverWebhook
+// Below [fsm.LevelDefaults] that is unknown, because nodes of 0.8.0 start them. The webhook driver's machines have their own addresses.
+func IsPublic(s *fsm.State, n *fsm.Node, t *fsm.Template) bool {
+	hasPublicAddress := n.PrivateInstances != nil && !*n.PrivateInstances
+	return hasPublicAddress && t.Driver != fsm.DriverWebhook && s.Level() >= fsm.LevelDefaults
 }
 
 func driverFlags(driver string) string {

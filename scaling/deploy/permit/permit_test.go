@@ -58,18 +58,23 @@ func TestAPublicNodeRefusesAllButMachines(t *testing.T) {
 	for name, c := range map[string]struct {
 		isPrivate *bool
 		driver    string
+		level     int
 		want      bool
 	}{
-		"a process":        {new(false), "process", true},
-		"a container":      {new(false), fsm.DriverDocker, true},
-		"a machine":        {new(false), fsm.DriverWebhook, false},
-		"a private node":   {new(true), "process", false},
-		"not yet reported": {nil, "process", false},
+		"a process":        {new(false), "process", fsm.LevelDefaults, true},
+		"a container":      {new(false), fsm.DriverDocker, fsm.LevelDefaults, true},
+		"a machine":        {new(false), fsm.DriverWebhook, fsm.LevelDefaults, false},
+		"a private node":   {new(true), "process", fsm.LevelDefaults, false},
+		"not yet reported": {nil, "process", fsm.LevelDefaults, false},
+		"it may run 0.8.0": {new(false), "process", fsm.LevelProducts, false},
 	} {
-		n := &fsm.Node{Drivers: []string{c.driver}, PrivateInstances: c.isPrivate, Allows: &fsm.NodeAllows{Images: []string{permit.All}, Root: true}}
-		r, refuses := permit.Refuses(n, &fsm.Template{Driver: c.driver, Image: "app"})
-		if refuses != c.want || strings.Contains(r.Flags, "paceline network setup") != c.want {
-			t.Errorf("%s: got %+v, want a refusal: %t", name, r, c.want)
+		cluster := fsmtest.New()
+		cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: c.level})
+		cluster.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{c.driver}, PrivateInstances: c.isPrivate}})
+
+		_, remedy := permit.Unlaunchable(cluster.State(), &fsm.Group{Name: "web"}, &fsm.Template{Driver: c.driver})
+		if strings.Contains(remedy, "paceline network setup") != c.want {
+			t.Errorf("%s: got %q, want a refusal: %t", name, remedy, c.want)
 		}
 	}
 }
