@@ -2,12 +2,14 @@ package diagnosis
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/routing/nodeaddr"
 	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 )
 
@@ -19,12 +21,22 @@ func groupInMaintenance(d *diagnosis) {
 	}
 }
 
-// publicAddress reports a node that starts no instance, also before any group needs one.
+// publicAddress reports a node that starts no instance, also before any group needs one, or that has one on a public
+// address. A private network does not close the fixed port of such a container.
 func publicAddress(d *diagnosis) {
 	for name, n := range d.State.Nodes.All() {
 		isRefused := func(driver string) bool { return permit.IsPublic(d.State, n, &fsm.Template{Driver: driver}) }
 		if n.State != fsm.NodeStateDown && slices.ContainsFunc(n.Drivers, isRefused) {
 			d.report(name, time.Time{}, privateNodeHint, "node %s starts no instances: they would listen on a public address", name)
+		}
+	}
+
+	for _, i := range d.State.Instances.All() {
+		address, err := netip.ParseAddrPort(i.Address)
+		isPublic := err == nil && !nodeaddr.IsPrivate(address.Addr())
+		if isPublic && i.State.Active() && !d.State.IsMachine(i) {
+			d.report(i.Node, time.Time{}, "give the node a private address (paceline network setup --help); then run: paceline group restart "+i.Group,
+				"node %s has instances on a public address, such as %s at %s", i.Node, i.ID, address)
 		}
 	}
 }

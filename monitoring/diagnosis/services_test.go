@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
@@ -37,6 +38,19 @@ func TestInternalServiceWithoutAPrivateNode(t *testing.T) {
 
 	report("n3", true)
 	c.expect("no_capacity db", "public_address n1", "public_address n2")
+}
+
+func TestAnInstanceKeepsItsPublicAddressAfterItsNodeHasMoved(t *testing.T) {
+	c := newCluster(t)
+	c.Node(fsm.Node{Name: "n1", Traffic: "n1:7780", PrivateInstances: new(true)})
+	c.Run("web", "old", "n1", "203.0.113.1:8080", fsm.Healthy)
+	contains(t, c.findingWith("public_address").Message, "old at 203.0.113.1:8080")
+
+	c.fail("old", "exited")
+	isPublicAddress := func(p client.StatusProblem) bool { return p.Code == "public_address" }
+	if slices.ContainsFunc(c.diagnose().Warnings, isPublicAddress) {
+		t.Error("the warning outlasts the instance")
+	}
 }
 
 func TestLinkToAMissingService(t *testing.T) {
