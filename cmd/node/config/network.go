@@ -13,8 +13,9 @@ import (
 const XDSPort = 54
 
 // FirewallPorts returns the usual ports of a node with a port base: those for anybody, and those only for other nodes.
+// The port for durable keys is bound to loopback and to bridges, so closing it would only cut off a bridge with a custom name.
 func FirewallPorts(base int) (public, nodes []int) {
-	public, nodes = []int{80, 443}, []int{base + keysPort, base + XDSPort}
+	public, nodes = []int{80, 443, base + keysPort}, []int{base + XDSPort}
 	for _, l := range new(Config).listeners() {
 		if slices.Contains([]int{0, TrafficPort, HTTPPort, HTTPSPort}, l.port) {
 			public = append(public, base+l.port)

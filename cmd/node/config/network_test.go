@@ -53,7 +53,7 @@ func TestANodeUsesTheMachinesNetwork(t *testing.T) {
 
 func TestFirewallPorts(t *testing.T) {
 	public, nodes := config.FirewallPorts(config.DefaultPortBase)
-	if !slices.Equal(public, []int{80, 443, 7700, 7743, 7780, 7781}) || !slices.Equal(nodes, []int{7701, 7702, 7705, 7706, 7707, 7753, 7754}) {
+	if !slices.Equal(public, []int{80, 443, 7700, 7707, 7743, 7780, 7781}) || !slices.Equal(nodes, []int{7701, 7702, 7705, 7706, 7753, 7754}) {
 		t.Errorf("public are %v, and for nodes %v", public, nodes)
 	}
 }

@@ -94,6 +94,17 @@ add element inet paceline other_bridges { "br-ex" }
 	}
 }
 
+// Docker forwards a packet for 127.0.0.1 to the container that has published its port there.
+func TestNoBridgeOrTunnelReachesLoopback(t *testing.T) {
+	m := newFirstMachine(t, public)
+	m.setup(public)
+
+	_, rules, _ := strings.Cut(m.files()[firewallFile], "hook prerouting priority -150;")
+	if !strings.HasPrefix(strings.TrimSpace(rules), `iifname != "lo" ip daddr 127.0.0.0/8 drop`) {
+		t.Errorf("another rule comes first: %.100s", rules)
+	}
+}
+
 func TestMachinesExchangeKeysByPasting(t *testing.T) {
 	a, b := newFirstMachine(t, public), newMachine(t, "203.0.113.2")
 	first := a.setup(public)
