@@ -3,7 +3,9 @@ package app
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,7 +21,7 @@ import (
 const unitUser = "paceline"
 
 func networkCommand() *cobra.Command {
-	return command.Noun("network", "Give machines a private network, with a firewall and WireGuard", networkSetup(), networkShow(), networkRemove(), networkUndo())
+	return command.Noun("network", "Give machines a private network, with a firewall and WireGuard", networkSetup(), networkRemove(), networkUndo())
 }
 
 // setupFlags are the flags of `network setup`.
@@ -45,7 +47,7 @@ then prints what to run on the others, until each has all public keys. A node wi
 
 It adds the nftables table "inet paceline", and leaves SSH and your own rules
 alone. It never removes a machine, and keeps the flags of earlier runs. Without
-arguments, it repairs the table and the tunnel.`,
+arguments, it prints the network, and repairs the table and the tunnel.`,
 		Example: `  sudo paceline network setup 203.0.113.1 203.0.113.2 203.0.113.3
   sudo paceline network setup 10.0.0.0/24
   sudo paceline network setup --open 7705`,
@@ -69,7 +71,6 @@ arguments, it repairs the table and the tunnel.`,
 	f.StringVar(&flags.node.InstancePorts, "instance-ports", "", "--instance-ports of this machine's node (default "+defaults.InstancePorts+")")
 	f.StringVar(&flags.node.InstanceUser, "instance-user", "", "user as which this machine's process instances run (default "+unitUser+")")
 	f.BoolVar(&flags.request.Force, "force", false, "close ports although other programs or machines use them")
-	f.BoolVar(&flags.request.DryRun, "dry-run", false, "run all checks, and change nothing")
 	return cmd
 }
 
@@ -135,10 +136,28 @@ func changeNetwork(cmd *cobra.Command, r privatenet.Request) error {
 		return err
 	}
 
-	if r.DryRun {
-		return printResult(cmd, status, "All checks have passed, and nothing was changed.\n")
+	return printResult(cmd, status, describeNetwork(status))
+}
+
+// describeNetwork returns the addresses, the open ports, and what to do next.
+func describeNetwork(s *privatenet.Status) string {
+	var b strings.Builder
+	for _, public := range slices.Sorted(maps.Keys(s.Peers)) {
+		fmt.Fprintf(&b, "%s has the private address %s.\n", public, s.Peers[public])
 	}
-	return printResult(cmd, status, describeNetwork(status)+networkSteps(status, r))
+	fmt.Fprintf(&b, "Ports that the firewall leaves open: %s\n\n", strings.Trim(fmt.Sprint(s.OpenPorts), "[]"))
+
+	if len(s.MissingKeys) > 0 {
+		fmt.Fprintf(&b, "Next, run this on %s, and follow its output:\n  %s\n", s.MissingKeys[0], s.Command)
+		return b.String()
+	}
+
+	fmt.Fprintf(&b, "Run this on each other machine that has not printed the same line:\n  %s\n\n", s.Command)
+	if len(s.Peers) > 0 {
+		b.WriteString("Wait until \"sudo wg show\" has a handshake with every other machine.\n")
+	}
+	fmt.Fprintf(&b, "Then start or restart one node at a time, this one with --advertise auto or --advertise %s.\n", s.PrivateAddress)
+	return b.String()
 }
 
 func networkRemove() *cobra.Command {
@@ -155,35 +174,6 @@ remaining machine, after "paceline node leave" has removed their nodes.`,
 				return err
 			}
 			return changeNetwork(cmd, privatenet.Request{Remove: machines})
-		},
-	}
-}
-
-func networkShow() *cobra.Command {
-	return &cobra.Command{
-		Use:   "show",
-		Short: "Show this machine's private network",
-		Long: `Show the machines, their private addresses and latest handshakes, and the open
-ports. The exit code is 1 if the firewall table or the tunnel is missing.`,
-		Example: "  sudo paceline network show",
-		Args:    command.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			system, err := privatenet.Local()
-			if err != nil {
-				return err
-			}
-			status, err := system.Show(cmd.Context())
-			if err != nil {
-				return err
-			}
-
-			if err := printResult(cmd, status, describeNetwork(status)); err != nil {
-				return err
-			}
-			if len(status.Inactive) > 0 {
-				return fmt.Errorf("this machine lacks %s; run: sudo paceline network setup", strings.Join(status.Inactive, " and "))
-			}
-			return nil
 		},
 	}
 }

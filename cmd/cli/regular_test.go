@@ -63,7 +63,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"agent dev sample ui", "JSON", "a server, which has no result"},
 	{"demo demo.compose demo.fleet demo.locks demo.shards", "JSON", "a presentation for people"},
 	{"recover upgrade", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
-	{"network.remove network.setup network.show network.undo", "JSON", "it has JSON as keygen does, but needs root and a machine of its own"},
+	{"network.remove network.setup network.undo", "JSON", "it has JSON as keygen does, but needs root and a machine of its own"},
 	{"durable.restore", "JSON", "it prints as durable import does, but needs the backup of a real store"},
 	{"exec compose.exec session.data.get", "JSON", "the output is the user's own, byte for byte"},
 }

@@ -47,7 +47,7 @@ func TestNetworkCommand(t *testing.T) {
 	}
 
 	var status privatenet.Status
-	must(t, json.Unmarshal([]byte(a.run(t, "paceline network show -o json")), &status))
+	must(t, json.Unmarshal([]byte(a.run(t, "paceline network setup -o json")), &status))
 	private := status.PrivateAddress.String()
 	b.run(t, "curl -fs -o /dev/null --connect-timeout 2 --retry 30 --retry-delay 1 "+private+":22") // until the handshake
 	outsider.run(t, "ip route add "+private+" via 203.0.113.1")
@@ -60,9 +60,6 @@ func TestNetworkCommand(t *testing.T) {
 	wantNetwork()
 
 	a.run(t, "nft delete table inet paceline")
-	if _, err := a.try("paceline network show"); err == nil {
-		t.Error("show succeeds without the table")
-	}
 	a.run(t, command)
 	wantNetwork()
 

@@ -54,7 +54,7 @@ func TestHTTPSListeners(t *testing.T) {
 func TestPrivateInstances(t *testing.T) {
 	for addr, want := range map[string]bool{
 		"127.0.0.1": true, "10.1.2.3": true, "172.16.0.1": true, "192.168.0.1": true, "100.64.0.1": true, "fd00::1": true, "::ffff:10.0.0.1": true,
-		"192.0.2.1": false, "100.128.0.1": false, "172.32.0.1": false, "2001:db8::1": false, "0.0.0.0": false, "::": false, "no..name": false,
+		"192.0.2.1": false, "100.128.0.1": false, "172.32.0.1": false, "2001:db8::1": false, "0.0.0.0": false, "::": false, "db.example.com": false,
 	} {
 		c := config.Config{InstanceAddress: addr}
 		if c.PrivateInstances() != want {

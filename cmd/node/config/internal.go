@@ -2,11 +2,8 @@ package config
 
 import (
 	"cmp"
-	"context"
 	"net"
 	"net/netip"
-	"slices"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -16,9 +13,6 @@ import (
 
 // DefaultInternalAddr is where a node opens the ports of internal services, unless --internal-addr names another address.
 const DefaultInternalAddr = "127.0.0.1"
-
-// lookupTimeout bounds the lookup of an --instance-address that is a host name.
-const lookupTimeout = 10 * time.Second
 
 // internalFlags defines the flags for internal services.
 func (c *Config) internalFlags(f *pflag.FlagSet) {
@@ -68,19 +62,16 @@ func (c *Config) PortHost(internal bool) (host string, opens bool) {
 }
 
 // PrivateInstances reports whether the node may start instances: they listen on an address that the internet does
-// not route, or it has --allow-public-instances. A host name must have only such addresses.
+// not route, or it has --allow-public-instances.
 func (c *Config) PrivateInstances() bool {
 	if c.AllowPublicInstances {
 		return true
 	}
 
 	host := c.InstanceHost()
-	if host == "localhost" {
-		return true
+	ip, err := netip.ParseAddr(host)
+	if err != nil {
+		return host == "localhost"
 	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // which asks no server for an IP address
-	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !nodeaddr.IsPrivate(ip) })
+	return nodeaddr.IsPrivate(ip)
 }

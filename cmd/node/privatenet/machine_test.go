@@ -68,7 +68,7 @@ func (m *machine) run(_ context.Context, _ string, argv ...string) (string, erro
 		return succeedsIf(m.hasTable)
 	case command == "ip link show dev paceline0":
 		return succeedsIf(m.hasDevice)
-	case slices.Contains([]string{"ufw", "firewall-cmd", "modprobe", "wg"}, argv[0]):
+	case argv[0] == "modprobe":
 		return succeedsIf(false)
 	}
 

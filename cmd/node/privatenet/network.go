@@ -172,7 +172,7 @@ func (n *Network) add(m Machine) error {
 func (n *Network) remove(m Machine) error {
 	k := n.indexOf(m)
 	if k < 0 {
-		return failure(fsm.NotFound, "%s is not in the network", m.address()).WithHint("see: sudo paceline network show")
+		return failure(fsm.NotFound, "%s is not in the network", m.address()).WithHint("list the machines with: sudo paceline network setup")
 	}
 
 	n.Machines = slices.Delete(n.Machines, k, k+1)

@@ -35,8 +35,8 @@ type Request struct {
 	// SetNode completes or changes the stored settings, which are zero at first.
 	SetNode func(*NodeSettings) error
 
-	// Force closes ports that are in use. DryRun only checks.
-	Force, DryRun bool
+	// Force closes ports that are in use.
+	Force bool
 }
 
 // Setup changes the stored network, and makes the machine match it. All checks come before the first write, and
@@ -75,20 +75,13 @@ func (s *System) Setup(ctx context.Context, r Request) (*Status, error) {
 		return nil, err
 	}
 
-	if r.DryRun {
-		if n.HasWireGuard() && !s.exists(keyFile) {
-			n.Machines[n.indexOf(n.own())].PublicKey = "" // it is not kept, so nobody may copy it
-		}
-		return s.status(ctx, n), nil
-	}
-
 	if err := s.save(n, firewall, privateKey); err != nil {
 		return nil, err
 	}
 	if err := s.activate(ctx, n); err != nil {
 		return nil, err
 	}
-	return s.status(ctx, n), nil
+	return n.status(), nil
 }
 
 // loadOrCreate returns the stored network, or an empty one of the kind that the request's machines need.

@@ -108,19 +108,19 @@ func TestNoBridgeOrTunnelReachesLoopback(t *testing.T) {
 func TestMachinesExchangeKeysByPasting(t *testing.T) {
 	a, b := newFirstMachine(t, public), newMachine(t, "203.0.113.2")
 	first := a.setup(public)
-	if a.network().IsReady || !slices.Equal(first.MissingKeys, []string{"203.0.113.2"}) || first.Entry != "203.0.113.1="+keyA {
+	if a.network().IsReady || !slices.Equal(first.MissingKeys, []string{"203.0.113.2"}) || !strings.Contains(first.Command, "203.0.113.1="+keyA) {
 		t.Errorf("before the exchange: %+v", first)
 	}
 
 	atB := b.paste(first)
 	atA := a.paste(atB)
-	if atA.Command != atB.Command || !slices.Equal(atA.Machines, atB.Machines) || !a.network().IsReady || !b.network().IsReady {
+	if atA.Command != atB.Command || !maps.Equal(atA.Peers, atB.Peers) || !a.network().IsReady || !b.network().IsReady {
 		t.Errorf("after the exchange: %+v and %+v", atA, atB)
 	}
 
 	a.changes = nil
 	added := a.setup("203.0.113.3")
-	if !a.network().IsReady || added.PrivateAddress != first.PrivateAddress || len(added.Machines) != 3 {
+	if !a.network().IsReady || added.PrivateAddress != first.PrivateAddress || len(added.Peers) != 2 {
 		t.Errorf("while a machine is added: %+v", added)
 	}
 	if strings.Contains(strings.Join(a.changes, "\n"), "restart") {
@@ -250,16 +250,6 @@ func TestOnlyInstancesAreClosedUnasked(t *testing.T) {
 	}
 }
 
-func TestADryRunKeepsAndPrintsNoKey(t *testing.T) {
-	m := newMachine(t, "203.0.113.1")
-	status, err := m.try(public, privatenet.Request{DryRun: true})
-	must(t, err)
-
-	if len(m.files()) > 0 || m.changes != nil || strings.Contains(status.Command, "=") {
-		t.Errorf("got %+v after %q", status, m.changes)
-	}
-}
-
 func TestASecondRunFinishesAFailedOne(t *testing.T) {
 	const steps = 5 // of both commands
 	for step := 1; step <= steps; step++ {
@@ -269,8 +259,9 @@ func TestASecondRunFinishesAFailedOne(t *testing.T) {
 			t.Fatalf("step %d of setup has not failed", step)
 		}
 		key := m.files()[keyFile]
-		if status := m.setup(public); status.Inactive != nil || m.files()[keyFile] != key {
-			t.Errorf("after step %d of setup: %+v", step, status)
+		m.setup(public)
+		if !m.hasTable || !m.hasDevice || m.files()[keyFile] != key {
+			t.Errorf("after step %d of setup, it ran %q", step, m.changes)
 		}
 
 		m.changes = nil
