@@ -26,9 +26,7 @@ func TestNetworkCommand(t *testing.T) {
 	h := startHosts(interruptible(t), t)
 	a, b, outsider := h.all[0], h.all[1], h.all[2]
 	for k, m := range h.all {
-		m.run(t, fmt.Sprintf(`ip address add 203.0.113.%d/24 dev eth0
-			mkdir -p /run/systemd/system
-			install %s/network-systemctl.sh /usr/local/sbin/systemctl`, k+1, h.testdata))
+		m.run(t, fmt.Sprintf("ip address add 203.0.113.%d/24 dev eth0; mkdir -p /run/systemd/system", k+1))
 	}
 
 	// Root listens on 22 and, like an SSH server that has moved, on 22222. Two instances listen on 0.0.0.0.

@@ -42,7 +42,7 @@ func (m *Host) PowerOff(ctx context.Context) error {
 	return m.signalPrograms(syscall.SIGKILL)
 }
 
-// Boot starts the engine and the node after [Host.PowerOff].
+// Boot starts the enabled units, the engine and the node after [Host.PowerOff].
 func (m *Host) Boot(ctx context.Context) error {
 	err := m.first.Await(ctx, engineLimit, func() error {
 		if left := m.programs(); len(left) > 0 {
@@ -54,9 +54,12 @@ func (m *Host) Boot(ctx context.Context) error {
 		return err
 	}
 
-	// A real machine boots with an empty /run, and without the mounts of its containers.
+	// A real machine boots with an empty /run, and without firewall rules, tunnels and the mounts of its containers.
 	_, err = m.Run(ctx, `awk '$2 ~ "^/(run|var/lib)/docker/" { print $2 }' /proc/mounts | sort -r | xargs -r umount -l
-		rm -rf /run/node.pid /run/paceline /run/docker* /run/containerd
+		rm -rf /run/node.pid /run/paceline /run/docker* /run/containerd /run/wireguard /run/active-units
+		if command -v nft; then nft flush ruleset; fi
+		if [[ -e /sys/class/net/paceline0 ]]; then ip link delete paceline0; fi
+		systemctl default
 		start-docker`)
 	if err != nil {
 		return err
