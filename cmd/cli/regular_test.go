@@ -31,7 +31,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"durable", "verb create, verb update", "set does both"},
 	{"instance", "verb create, verb update, verb delete", "a group owns its instances: launch resizes it, and stop gets a replacement"},
 	{"kv session.data", "verb create, verb update", "put with --create-only or --if-revision does both"},
-	{"network", "verb list, verb get, verb create, verb update, verb delete", "a machine has one, which setup and undo change"},
+	{"network", "all verbs", "a machine has one, which setup and undo change"},
 	{"node", "verb create, verb update", "a node joins by itself, and has its settings from its own flags"},
 	{"rollout", "verb create, verb update, verb delete", "rollouts are the history of a group's changes"},
 	{"runs", "verb create, verb update, verb delete", "paceline run starts one, and it then is history"},
