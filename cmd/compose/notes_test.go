@@ -110,13 +110,13 @@ func TestANewPortOfARunningServiceGetsTheWarning(t *testing.T) {
 
 func TestWarningsAboutAccess(t *testing.T) {
 	for note, project := range map[string]files{
-		"is PUBLIC":                 web(`ports: ["81:80"]`),
-		"containers of all project": web(`ports: ["127.0.0.1:81:80"]`),
-		"to other projects":         web(`restart: always`),
-		"is NOT isolated":           web(`tty: true`, "networks: {default: {internal: true}}"),
-		"networks do not separate":  web(`networks: [a, b]`, "networks: {a: , b: }"),
-		"ANYONE":                    web(`environment: {POSTGRES_HOST_AUTH_METHOD: trust}`),
-		"is in a command":           web(`command: [--pass, "${DB_PASSWORD}"]`).with(".env", "DB_PASSWORD=hunter22"),
+		"is PUBLIC":                web(`ports: ["81:80"]`),
+		"the nodes reach it":       web(`ports: ["127.0.0.1:81:80"]`),
+		"to other projects":        web(`restart: always`),
+		"is NOT isolated":          web(`tty: true`, "networks: {default: {internal: true}}"),
+		"networks do not separate": web(`networks: [a, b]`, "networks: {a: , b: }"),
+		"ANYONE":                   web(`environment: {POSTGRES_HOST_AUTH_METHOD: trust}`),
+		"is in a command":          web(`command: [--pass, "${DB_PASSWORD}"]`).with(".env", "DB_PASSWORD=hunter22"),
 	} {
 		if kind := project.translate(t, compose.Facts{}).kindOf(t, note); kind != compose.AccessWarning {
 			t.Errorf("%q is of kind %d", note, kind)
