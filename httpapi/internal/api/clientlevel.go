@@ -31,7 +31,7 @@ func (c *Call) CanReview() (bool, error) {
 
 // ExpectsUnmaskedRuns reports whether the client predates masked logs. Its "run" cannot ask for the exact
 // output, and would save a masked dump without notice.
-func (c *Call) ExpectsUnmaskedRuns() bool {
+func ExpectsUnmaskedRuns(c *Call) bool {
 	level, _ := clientLevel(c.gin.Request.Header) // a malformed header gives 0
 	return level != 0 && level < fsm.LevelDefaults
 }
