@@ -74,18 +74,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 		f.StringVar(&a.Addr, a.Flag, cmp.Or(a.Addr, Off), fmt.Sprintf("listen address of the %s: host:port, \"on\" (--bind, at --port-base + %d) or \"off\"", a.Use, a.Port))
 	}
 
-	f.BoolVar(&c.TrustDeployers, "trust-deployers", c.TrustDeployers, "allow uploaded programs, all images, root in containers and code-loading variables; it opens no path of this machine")
-	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
-	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; any deployer can then run arbitrary code on this machine as the instance user")
-	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")
-	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user to run instances as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, otherwise the node's user)")
-	f.IntVar(&c.InstanceTasks, "instance-tasks", c.InstanceTasks, "most processes and threads of one instance of the process driver (default: 4096)")
-	f.BoolVar(&c.AllowUnconfined, "allow-unconfined", c.AllowUnconfined, "start processes even if Landlock cannot isolate them, which needs Linux 5.19 and a --data-dir such as /var/lib/paceline; they can then read each other's secrets")
-	f.BoolVar(&c.PortableDriver, "portable-driver", c.PortableDriver, PortableDriverUsage)
-	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances, such as 2 or 1500m (default: all)")
-	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB or with a unit, such as 4Gi (default: all)")
-	f.StringVar(&c.InstanceAddress, "instance-address", c.InstanceAddress, "IP address that instances listen on (default: the advertised address)")
-	f.StringVar(&c.InstancePorts, "instance-ports", cmp.Or(c.InstancePorts, "20000-29999"), "port range to assign to instances")
+	c.instanceFlags(f)
 	c.Docker.flags(f)
 	c.Webhook.flags(f)
 	c.Pools.flags(f)
@@ -100,4 +89,21 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	units.AcceptSize(f.Lookup("store-memory"), units.MiB)
 	units.AcceptCPU(f.Lookup("cpu"))
 	units.AcceptPercent(f.Lookup("access-log"))
+}
+
+// instanceFlags defines what instances may run, and the user, resources and addresses that they get.
+func (c *Config) instanceFlags(f *pflag.FlagSet) {
+	f.BoolVar(&c.TrustDeployers, "trust-deployers", c.TrustDeployers, "allow uploaded programs, all images, root in containers and code-loading variables; it opens no path of this machine")
+	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
+	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; any deployer can then run arbitrary code on this machine as the instance user")
+	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")
+	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user to run instances as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, otherwise the node's user)")
+	f.IntVar(&c.InstanceTasks, "instance-tasks", c.InstanceTasks, "most processes and threads of one instance of the process driver (default: 4096)")
+	f.BoolVar(&c.AllowUnconfined, "allow-unconfined", c.AllowUnconfined, "start processes even if Landlock cannot isolate them, which needs Linux 5.19 and a --data-dir such as /var/lib/paceline; they can then read each other's secrets")
+	f.BoolVar(&c.PortableDriver, "portable-driver", c.PortableDriver, PortableDriverUsage)
+
+	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances, such as 2 or 1500m (default: all)")
+	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB or with a unit, such as 4Gi (default: all)")
+	f.StringVar(&c.InstanceAddress, "instance-address", c.InstanceAddress, "IP address that instances listen on (default: the advertised address)")
+	f.StringVar(&c.InstancePorts, "instance-ports", cmp.Or(c.InstancePorts, "20000-29999"), "port range to assign to instances")
 }
