@@ -68,7 +68,7 @@ func (n *Node) newCluster(log *slog.Logger) (err error) {
 		return err
 	}
 
-	n.remote.connect(n.cluster)
+	n.remote.connect(n.cfg.Name, n.cluster, n.log)
 	n.certs = credentials.NewCertificates(&n.cfg, n.cluster, n.log)
 	n.access = credentials.NewAccess(&n.cfg, n.cluster, n.certs)
 	n.row = fsm.Node{

@@ -33,7 +33,8 @@ func (n *Node) newDrivers() error {
 		return err
 	}
 
-	if err := n.checkRelaunch(); err != nil {
+	relaunch := relaunchGuard{cfg: &n.cfg, env: &n.env}
+	if err := relaunch.check(n.drivers); err != nil {
 		return err
 	}
 

@@ -9,20 +9,23 @@ import (
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/privatenet"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/monitoring/conditions"
 )
 
-// checkFirewall reports the public ports of services that the machine's private network closes. It reads that again,
-// because opening a port needs no restart.
-func (n *Node) checkFirewall(context.Context) []fsm.NodeCondition {
-	if n.cfg.Network == nil || n.cfg.TrafficAddr == config.Off || config.IsLoopback(n.cfg.TrafficAddr) {
-		return nil
-	}
+// firewallCheck returns a check for the public ports of services that the machine's private network closes. It reads
+// the network's settings each time, because opening a port needs no restart.
+func firewallCheck(cfg *config.Config, state func() *fsm.State) conditions.Check {
+	return func(context.Context) []fsm.NodeCondition {
+		if cfg.Network == nil || cfg.TrafficAddr == config.Off || config.IsLoopback(cfg.TrafficAddr) {
+			return nil
+		}
 
-	network, _ := privatenet.Load("/") // what cannot be read is not known to be closed
-	if network == nil {
-		return nil
+		network, _ := privatenet.Load("/") // what cannot be read is not known to be closed
+		if network == nil {
+			return nil
+		}
+		return closedPorts(state(), network, os.Geteuid())
 	}
-	return closedPorts(n.cluster.State(), network, os.Geteuid())
 }
 
 // closedPorts returns a condition for each port of a service that outsiders cannot reach at a node with a uid.

@@ -23,7 +23,6 @@ import (
 	"github.com/pacelinehq/paceline/monitoring/conditions"
 	"github.com/pacelinehq/paceline/monitoring/nodereport"
 	"github.com/pacelinehq/paceline/routing/internalport"
-	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/sampler"
 	"github.com/pacelinehq/paceline/scaling/agent"
@@ -56,7 +55,6 @@ type Node struct {
 	instability  nodereport.Instability
 	lostLogs     *lostlog.Dir
 	pastTurns    *turnhistory.History
-	peerSessions *portstream.Sessions
 	drivers      drivers
 	sampler      *sampler.Sampler
 	volumes      *nodeVolumes
@@ -98,8 +96,8 @@ func New(cfg config.Config, env Environment) (_ *Node, err error) {
 
 	newCluster := func() error { return n.newCluster(base) }
 	for _, build := range []func() error{
-		n.newAddressKeeper, n.listenAPI, n.openLostLogs, newCluster, n.newStore, n.newDurableKeys, n.newDrivers, n.newArtifacts, n.newPeerSessions,
-		n.newProxy, n.newSampler, n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newConditions, n.serveRemotes,
+		n.newAddressKeeper, n.listenAPI, n.openLostLogs, newCluster, n.newStore, n.newDurableKeys, n.newDrivers, n.newArtifacts, n.newProxy,
+		n.newSampler, n.newMembership, n.newDNS, n.newRedis, n.listenAdded, n.newVolumes, n.newAgent, n.newConditions, n.serveRemotes,
 		n.scheduleKeys, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackups, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {

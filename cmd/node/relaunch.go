@@ -13,16 +13,22 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
-// checkRelaunch refuses an upgrade of a node with active instances that it could not launch again. It must precede
+// relaunchGuard keeps an upgrade from stranding the node's instances.
+type relaunchGuard struct {
+	cfg *config.Config
+	env *Environment
+}
+
+// check refuses an upgrade of a node with active instances that it could not launch again. It must precede
 // the registration, with which a restarted node gives up its instances with durable keys. The upgrade then stops
 // at the first node, which can still return to its previous version.
-func (n *Node) checkRelaunch() error {
-	if !n.isBeingUpgraded() {
+func (g relaunchGuard) check(all drivers) error {
+	if !g.isBeingUpgraded() {
 		return nil
 	}
 
-	for _, d := range n.drivers {
-		obstacle := n.launchObstacle(d)
+	for _, d := range all {
+		obstacle := g.launchObstacle(d)
 		if obstacle == "" {
 			continue
 		}
@@ -33,30 +39,30 @@ func (n *Node) checkRelaunch() error {
 		}
 		if slices.ContainsFunc(instances, mayBeActive) {
 			// The remedy is no hint, because the predecessor of an upgrade in place adds its own.
-			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has instances that this version could not launch again: %s", obstacle)
+			return fsm.Errorf(fsm.Conflict, "node", g.cfg.Name, "has instances that this version could not launch again: %s", obstacle)
 		}
 	}
 	return nil
 }
 
 // isBeingUpgraded reports whether the node succeeds another process, or its cluster is still at the previous release's level.
-func (n *Node) isBeingUpgraded() bool {
-	if n.env.isReturning || !n.env.isOnMachine() {
+func (g relaunchGuard) isBeingUpgraded() bool {
+	if g.env.isReturning || !g.env.isOnMachine() {
 		return false
 	}
 
-	level := cluster.LevelOf(config.RaftDir(n.cfg.DataDir))
-	return n.env.Takeover != nil || (level != 0 && level < fsm.LevelDefaults)
+	level := cluster.LevelOf(config.RaftDir(g.cfg.DataDir))
+	return g.env.Takeover != nil || (level != 0 && level < fsm.LevelDefaults)
 }
 
 // launchObstacle returns why a driver launches no instances, with the flag that allows them, or "". Each reason is one case.
-func (n *Node) launchObstacle(d driver.Driver) string {
+func (g relaunchGuard) launchObstacle(d driver.Driver) string {
 	isProcess, refusal := d.Name() == process.Name, refusalOf(d)
 
 	switch {
-	case isProcess && n.cfg.ExposesDockerSocket(): // the previous release launches none either
+	case isProcess && g.cfg.ExposesDockerSocket(): // the previous release launches none either
 		return ""
-	case d.Name() != fsm.DriverWebhook && !n.cfg.PrivateInstances():
+	case d.Name() != fsm.DriverWebhook && !g.cfg.PrivateInstances():
 		return "they would listen on a public address; restart the node with " + permit.PrivateFlags
 	case refusal != nil:
 		return refusal.Error() + "; fix that, or set PACELINE_ALLOW_UNCONFINED=true and restart the node"

@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/scaling/drain"
 )
 
@@ -37,11 +39,14 @@ type remotes struct {
 	usage        *remote.Usage
 	volumes      *remote.Volumes
 	witness      *remote.Witness
+
+	// sessions are the connections to and from other nodes for instances with turns. They end with the cluster.
+	sessions *portstream.Sessions
 }
 
 // connect makes the clients that need only the cluster. The others are made
 // after the parts that they read from.
-func (r *remotes) connect(c *cluster.Cluster) {
+func (r *remotes) connect(node string, c *cluster.Cluster, log *slog.Logger) {
 	r.accessLogs = remote.NewAccessLogs(c)
 	r.activity = remote.NewActivity(c)
 	r.busyKeys = remote.NewBusyKeys(c)
@@ -58,6 +63,9 @@ func (r *remotes) connect(c *cluster.Cluster) {
 	r.tallies = remote.NewTallies(c)
 	r.usage = remote.NewUsage(c)
 	r.volumes = remote.NewVolumes(c)
+
+	r.sessions = portstream.NewSessions(node, c, log)
+	c.HandleSessions(r.sessions.Serve)
 }
 
 // supply gives the API the clients, through which it reaches the data of all nodes.

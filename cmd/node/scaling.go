@@ -68,7 +68,7 @@ func (n *Node) newAgent() error {
 		cfg.Artifacts = n.artifacts
 	}
 	n.agent = agent.New(cfg)
-	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.peerSessions, n.cfg.InstanceHost)
+	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.remote.sessions, n.cfg.InstanceHost)
 
 	run := func(ctx context.Context) {
 		if err := n.agent.Run(ctx); err != nil && ctx.Err() == nil {

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"net/netip"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/memlimit"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
@@ -17,17 +19,9 @@ import (
 	"github.com/pacelinehq/paceline/routing/accesslog"
 	"github.com/pacelinehq/paceline/routing/cert/certstore"
 	"github.com/pacelinehq/paceline/routing/internalport"
-	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
-
-// newPeerSessions makes the connections to and from other nodes for instances with turns. They end with the cluster.
-func (n *Node) newPeerSessions() error {
-	n.peerSessions = portstream.NewSessions(n.cfg.Name, n.cluster, n.log)
-	n.cluster.HandleSessions(n.peerSessions.Serve)
-	return nil
-}
 
 // newProxy makes the node's data plane. With --traffic-addr off it still serves HTTPS and internal services.
 func (n *Node) newProxy() error {
@@ -52,7 +46,7 @@ func (n *Node) newProxy() error {
 		Addr: unlessOff(n.cfg.TrafficAddr), HTTPAddr: unlessOff(n.cfg.HTTPAddr), HTTPSAddr: unlessOff(n.cfg.HTTPSAddr), InternalAddr: n.cfg.InternalAddr,
 		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: freeBytesOf(n.cfg.DataDir)},
-		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster, Nodes: n.peerSessions,
+		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster, Nodes: n.remote.sessions,
 	}
 	if n.env.isOnMachine() {
 		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
@@ -69,7 +63,10 @@ func (n *Node) newProxy() error {
 		cfg.TLS = n.certs.TrafficTLS()
 	}
 	n.newCertStore(&cfg)
-	n.newCallers(&cfg)
+
+	callers := newCallers(n.cluster, n.drivers, n.log)
+	cfg.Callers = callers
+	n.components.add(component{name: "callers", report: func(r *diagnosis.Report) { r.Unlinked = callers.Refusals() }})
 
 	n.proxy, err = proxy.New(cfg)
 	if err != nil {
@@ -156,14 +153,12 @@ func (n *Node) newCertStore(cfg *proxy.Config) {
 	n.components.add(component{name: "certificates", on: hooks{serve: start}, metrics: []prometheus.Collector{certs}})
 }
 
-// newCallers gives the proxy the check of who connects to internal services.
-func (n *Node) newCallers(cfg *proxy.Config) {
-	neighbors := remote.NewCallers(n.cluster, remote.NetworkStackID(), n.cluster.Status)
-	callers := internalport.NewCallers(internalport.CallersConfig{State: n.cluster.State, Drivers: n.drivers, AskNeighbors: neighbors.Find, Log: n.log})
+// newCallers returns the check of who connects to internal services, and offers it to the machine's other nodes.
+func newCallers(c *cluster.Cluster, all drivers, log *slog.Logger) *internalport.Callers {
+	neighbors := remote.NewCallers(c, remote.NetworkStackID(), c.Status)
+	callers := internalport.NewCallers(internalport.CallersConfig{State: c.State, Drivers: all, AskNeighbors: neighbors.Find, Log: log})
 	neighbors.Serve(callers.Find)
-
-	cfg.Callers = callers
-	n.components.add(component{name: "callers", report: func(r *diagnosis.Report) { r.Unlinked = callers.Refusals() }})
+	return callers
 }
 
 // newInternalPorts makes what opens the proxy's internal services to this node's instances.
@@ -186,7 +181,8 @@ func (n *Node) newInternalPorts() error {
 	n.internal = internalport.New(cfg)
 
 	unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.internal) }
-	n.components.add(component{name: "internal ports", on: hooks{serve: n.loops.start(n.internal.Run)}, checks: []conditions.Check{conditions.Ports(unopened), n.checkFirewall}})
+	checks := []conditions.Check{conditions.Ports(unopened), firewallCheck(&n.cfg, n.cluster.State)}
+	n.components.add(component{name: "internal ports", on: hooks{serve: n.loops.start(n.internal.Run)}, checks: checks})
 	return nil
 }
 
