@@ -55,12 +55,12 @@ func TestPublicNodesKeepTheirInstancesAndGetNoNewOnes(t *testing.T) {
 			w.must(t, reported("n1", false), reported("n2", false), reported("n3", false))
 			w.deploy(good)
 			w.run(time.Minute)
-			w.serving(map[int]int{1: 3})
+			w.serving(map[int]int{2: 3})
 			w.wantNodes(map[string]int{"n1": 1, "n2": 1, "n3": 1})
 
 			w.must(t, reported("n1", true), reported("n2", true), reported("n3", true))
 			w.until(fsm.RolloutSucceeded)
-			w.serving(map[int]int{2: 3})
+			w.serving(map[int]int{3: 3})
 		})
 	}
 }
