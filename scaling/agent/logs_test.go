@@ -110,7 +110,7 @@ func TestLogsThatCannotBeMaskedAreWithheld(t *testing.T) {
 		w.driver.Say("i1", "hunter2")
 
 		locked := agent.New(agent.Config{Node: node, Cluster: w.cluster, Drivers: w.drivers, Secrets: lockedSecrets{}, SecretsDir: w.secretsDir})
-		chunk, err := locked.Logs(t.Context(), "i1", driver.LogQuery{})
+		chunk, err := locked.Logs(w.t.Context(), "i1", driver.LogQuery{})
 		if len(chunk.Data) > 0 || fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "no key; try again") {
 			t.Errorf("got %q, %v", chunk.Data, err)
 		}
