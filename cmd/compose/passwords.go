@@ -32,28 +32,42 @@ var (
 	settingName = lazyPattern(`(?i)(^|[_.-])(BYPASS|PROXY_PASS|(PUBLIC|PUBLISHABLE)_?KEY|FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|NAME|USER|USERNAME|` +
 		`ID|TYPE|MODE|METHOD|ALGORITHM|FORMAT|ENCRYPTION|POLICY|PREFIX|HEADER|ISSUER|AUDIENCE|PROVIDER|BACKEND|DRIVER|ENV|REGION|` +
 		`TTL|TIMEOUT|LIFETIME|EXPIRY|EXPIRATION|EXPIRES(_IN)?)$`)
+	// passwordDespiteEnding matches NAME=VALUE where the name only looks like a setting's: the secret ID of Vault's AppRole,
+	// and the password of a user or a backend, which is longer than their usual names.
+	passwordDespiteEnding = lazyPattern(`(?i)^[^=]*(SECRET_ID=|(PASSWORD|SECRET)_(USER|BACKEND)=\S{12})`)
 	// switchOrPath does not match base64 that begins with a slash.
 	switchOrPath = lazyPattern(`^((?i:true|false|yes|no|on|off|none|null)|[01]|\.?/[\w./-]*\.[a-z]{2,4}|/(run|etc|var)/[\w./-]+)$`)
 	// quantity is a number, a duration or a size.
 	quantity = lazyPattern(`^\d{1,9} ?[a-zA-Z]{0,2}$`)
+	// numericPassword matches NAME=VALUE where a number is too long for a setting such as PASSWORD_MIN_LENGTH.
+	numericPassword = lazyPattern(`(?i)^[^=]*PASSWORD[^=]*=\d{6}`)
 )
 
 // mayHoldPassword reports whether a variable or a command has any sign of a password. It decides about reviews, where a
 // false alarm costs little.
 func mayHoldPassword(name, value string) bool {
-	return passwordHint().MatchString(name) || passwordURL().MatchString(value)
+	return passwordHint().MatchString(name) || embedsPassword(value)
+}
+
+// embedsPassword reports whether a value is a URL or a connection string with a password.
+func embedsPassword(value string) bool {
+	return passwordURL().MatchString(value) || passwordField().MatchString(value)
 }
 
 // isPassword reports whether a variable holds a password, and is not only a setting such as TOKEN_TTL=3600. A false alarm
 // would hide a common value from operators, and mask it wherever it appears in logs.
 func isPassword(name, value string) bool {
+	line := name + "=" + value
+
 	switch {
-	case passwordURL().MatchString(value), passwordField().MatchString(value):
+	case embedsPassword(value):
 		return true
-	case !passwordWord().MatchString(name), settingName().MatchString(name), switchOrPath().MatchString(value):
+	case !passwordWord().MatchString(name), switchOrPath().MatchString(value):
 		return false
+	case settingName().MatchString(name):
+		return passwordDespiteEnding().MatchString(line)
 	}
-	return lastPasswordWord().MatchString(name) || !quantity().MatchString(value)
+	return lastPasswordWord().MatchString(name) || numericPassword().MatchString(line) || !quantity().MatchString(value)
 }
 
 // minPassword is the length from which a value is looked for in other text. Shorter ones are there by chance.

@@ -75,7 +75,16 @@ func TestOnlyPasswordsBecomeSecrets(t *testing.T) {
 		{"Jwt__SecretKey=abc123", true},
 		{"DB=Server=db;Password=hunter22", true},
 		{"TOKEN_URL=https://app:hunter22@idp", true},
+		{"VAULT_SECRET_ID=6a174c20-f6de", true},
+		{"DB_PASSWORD_USER=x9Qk3vTz81ab", true},
+		{"JWT_SECRET_BACKEND=x9Qk3vTz81ab", true},
+		{"DB_PASSWORD_ROOT=83920174", true},
 
+		{"SECRET_BACKEND=vault", false},
+		{"SECRET_BACKEND=/run/secrets/backend", false},
+		{"AWS_ACCESS_KEY_ID=AKIAIOSFODNN7EXAMPLE", false},
+		{"PASSWORD_RESET_TIMEOUT=259200", false},
+		{"PASSWORD_MAX_AGE=86400", false},
 		{"TOKEN_TTL=3600", false},
 		{"TOKEN_EXPIRES_IN=7days", false},
 		{"MAX_TOKENS=4096", false},
@@ -100,6 +109,11 @@ func TestOnlyPasswordsBecomeSecrets(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAConnectionStringInACommandIsAWarning(t *testing.T) {
+	project := web(`command: [app, --db, "${CONN}"]`).with(".env", "CONN=Server=db;Password=hunter2x")
+	project.translate(t, compose.Facts{}).expect(t, want{note: "the value of CONN is in a command"})
 }
 
 func TestTooManyPasswordsRefuseNoProject(t *testing.T) {
