@@ -40,6 +40,13 @@ func TestInternalServiceWithoutAPrivateNode(t *testing.T) {
 	c.expect("no_capacity db", "public_address n1", "public_address n2")
 }
 
+func TestAnUpgradedPublicNodeIsReportedBeforeTheLevelRises(t *testing.T) {
+	c := newClusterAt(t, fsm.LevelProducts)
+	c.Node(fsm.Node{Name: "n1", Traffic: "n1:7780", Version: "0.8.0", PrivateInstances: new(false)})
+	c.Node(fsm.Node{Name: "n2", Traffic: "n2:7780", Version: "0.9.0", PrivateInstances: new(false)})
+	c.expect("public_address n2")
+}
+
 func TestAnInstanceKeepsItsPublicAddressAfterItsNodeHasMoved(t *testing.T) {
 	c := newCluster(t)
 	c.Node(fsm.Node{Name: "n1", Traffic: "n1:7780", PrivateInstances: new(true)})

@@ -98,10 +98,20 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 }
 
 // IsPublic reports whether a node is known to refuse a template because its instances would listen on a public address.
-// Below [fsm.LevelDefaults] that is unknown, because nodes of 0.8.0 start them. The webhook driver's machines have their own addresses.
+// Nodes of 0.8.0 start them, so below [fsm.LevelDefaults] the node's version decides. The webhook driver's machines have their own addresses.
 func IsPublic(s *fsm.State, n *fsm.Node, t *fsm.Template) bool {
 	hasPublicAddress := n.PrivateInstances != nil && !*n.PrivateInstances
-	return hasPublicAddress && t.Driver != fsm.DriverWebhook && s.Level() >= fsm.LevelDefaults
+	if !hasPublicAddress || t.Driver == fsm.DriverWebhook {
+		return false
+	}
+	return s.Level() >= fsm.LevelDefaults || isUpgraded(n)
+}
+
+// isUpgraded reports whether a node is known to run 0.9 or later. A build without a version number may be older.
+func isUpgraded(n *fsm.Node) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(strings.TrimPrefix(n.Version, "v"), "%d.%d", &major, &minor)
+	return err == nil && (major > 0 || minor >= 9)
 }
 
 func driverFlags(driver string) string {

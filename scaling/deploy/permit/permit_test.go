@@ -79,6 +79,21 @@ func TestAPublicNodeRefusesAllButMachines(t *testing.T) {
 	}
 }
 
+func TestAnUpgradedPublicNodeRefusesBeforeTheLevelRises(t *testing.T) {
+	cluster := fsmtest.New()
+	cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelProducts})
+
+	for version, want := range map[string]bool{
+		"0.9.0": true, "0.9.0-dev.1234.gabcdef0": true, "v0.10.0": true, "1.0.0": true,
+		"0.8.0": false, "v0.8.0": false, "dev": false,
+	} {
+		n := &fsm.Node{Version: version, PrivateInstances: new(false)}
+		if got := permit.IsPublic(cluster.State(), n, &fsm.Template{Driver: "process"}); got != want {
+			t.Errorf("version %s refuses: %t, want %t", version, got, want)
+		}
+	}
+}
+
 // A node that is not root does not start with --instance-user, nor with both --docker and --allow.
 func TestTheRemedyForAMissingDriverNamesTheDropIn(t *testing.T) {
 	for has, wanted := range map[string]string{"docker": "process", "process": "docker"} {
