@@ -3,6 +3,8 @@
 package oldproxy
 
 import (
+	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -94,4 +96,18 @@ func EndpointsOf(s *fsm.State) *Endpoints {
 		}
 	}
 	return all
+}
+
+// OmitRemoteLoopback removes the instances that a proxy on a node reaches only through their own nodes. A proxy that dials
+// all addresses directly, like that of 0.8.0, would send their requests to whatever has the port on its own machine.
+func (e *Endpoints) OmitRemoteLoopback(s *fsm.State, node string) {
+	isRemoteLoopback := func(i *fsm.Instance) bool {
+		address, err := netip.ParseAddrPort(i.Address)
+		isLoopback := err == nil && address.Addr().IsLoopback()
+		return isLoopback && i.Node != node && s.IsReachedThroughNode(i)
+	}
+
+	for name, instances := range e.Groups {
+		e.Groups[name] = slices.DeleteFunc(instances, isRemoteLoopback)
+	}
 }

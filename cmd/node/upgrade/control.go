@@ -173,6 +173,9 @@ func (p *Process) serveReport(w http.ResponseWriter, r *http.Request) {
 		answer.Digest = s.ServiceIndexes.Digest() ^ oldproxy.ShardsDigest(s) ^ xxh3.HashString(strings.Join(answer.Restricted, " "))
 		if answer.Digest != got.Seen {
 			answer.Endpoints = oldproxy.EndpointsOf(s)
+			if !got.RoutesThroughNodes {
+				answer.Endpoints.OmitRemoteLoopback(s, p.settings.Name)
+			}
 		}
 	}
 	respond(w, answer)

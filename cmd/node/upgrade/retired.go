@@ -71,7 +71,8 @@ func (r *retiree) keepReporting(ctx context.Context) {
 	defer func() { _, _ = r.report(report{IsLast: true}) }() // without it, the node forgets the proxy a little later
 
 	for present := time.Now(); ; {
-		answer, err := r.report(report{Usage: r.usage(), Access: access, Seen: seen})
+		routesThroughNodes := r.node.Cluster().State().RoutesTurnsThroughNodes()
+		answer, err := r.report(report{Usage: r.usage(), Access: access, RoutesThroughNodes: routesThroughNodes, Seen: seen})
 		r.node.Proxy().FollowLosses(answer.Suspects)
 		if answer.Endpoints != nil {
 			r.node.Proxy().Follow(answer.Endpoints, answer.Restricted)
