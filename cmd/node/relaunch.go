@@ -82,5 +82,5 @@ func refusalOf(d driver.Driver) error {
 // mayBeActive reports whether the cluster may count an instance as running: it runs, or no node has
 // seen it end, as after a reboot. The state cannot tell yet, because the log is applied later.
 func mayBeActive(st driver.Status) bool {
-	return st.Phase == driver.Running || (st.Exit != nil && !st.Exit.Known)
+	return st.Phase == driver.Running || (st.Exit != nil && st.Exit.Unobserved)
 }

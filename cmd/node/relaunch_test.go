@@ -39,10 +39,11 @@ func TestAnUpgradeStopsAtANodeThatCouldNotRelaunch(t *testing.T) {
 		isRefused bool
 	}{
 		"restart":            {level: fsm.LevelProducts, refusal: noLandlock, isRefused: true},
-		"reboot":             {level: fsm.LevelProducts, refusal: noLandlock, exit: &driver.Exit{}, isRefused: true},
+		"reboot":             {level: fsm.LevelProducts, refusal: noLandlock, exit: &driver.Exit{Unobserved: true}, isRefused: true},
 		"in place":           {level: fsm.LevelDefaults, refusal: noLandlock, takeover: &node.Takeover{Force: true}, isRefused: true},
 		"it can isolate":     {level: fsm.LevelProducts},
 		"no active instance": {level: fsm.LevelProducts, refusal: noLandlock, exit: &driver.Exit{Known: true}},
+		"adopted, drained":   {level: fsm.LevelProducts, refusal: noLandlock, exit: &driver.Exit{}},
 		"after the upgrade":  {level: fsm.LevelDefaults, refusal: noLandlock},
 
 		"public, restart":            {level: fsm.LevelProducts, address: public, isRefused: true},

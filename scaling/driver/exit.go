@@ -20,6 +20,8 @@ type Exit struct {
 	At   time.Time
 	// NodeFault says that the instance ended with its engine, and not by its own fault.
 	NodeFault bool
+	// Unobserved says that the driver found the instance gone when it opened, as after a reboot. Records of 0.8.0 never have it.
+	Unobserved bool `json:",omitzero"`
 }
 
 // Clean reports whether the instance ended with exit status 0.

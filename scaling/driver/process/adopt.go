@@ -119,7 +119,7 @@ func (d *Driver) adopt(i *instance, boot string) {
 		note = "the machine or container was restarted"
 		r.PID, r.Start = 0, 0 // the numbers are other processes' by now
 	}
-	d.conclude(i, driver.Exit{At: now(), Note: note})
+	d.conclude(i, driver.Exit{At: now(), Note: note, Unobserved: true})
 }
 
 // resume watches a process that runs, or that is waiting to be reaped.

@@ -163,6 +163,11 @@ func TestAnotherBootHasNoProcesses(t *testing.T) {
 	// The pid of another boot is a stranger's; here it is still the child, by
 	// construction, and the environment tells whose it is.
 	drivertest.Eventually(t, "what carries the instance's name is gone", func() bool { return !lives(st.PID) })
+
+	n.reopen(t)
+	if end := n.wait(t, "a"); !end.Exit.Unobserved {
+		t.Errorf("after a second start, the exit is %+v, want an unobserved one", end.Exit)
+	}
 }
 
 func TestTheExitOfAnAdoptedProcessIsNoticed(t *testing.T) {
@@ -170,7 +175,7 @@ func TestTheExitOfAnAdoptedProcessIsNoticed(t *testing.T) {
 	st := n.serve(t, "a")
 	n.reopen(t)
 	must(t, syscall.Kill(st.PID, syscall.SIGKILL))
-	if end := n.wait(t, "a"); end.Phase != driver.Ended {
+	if end := n.wait(t, "a"); end.Phase != driver.Ended || end.Exit.Unobserved {
 		t.Errorf("got %+v", end)
 	}
 }

@@ -74,7 +74,7 @@ func (d *portable) loadEnded() error {
 		if r.Step == ended {
 			close(i.ended)
 		} else {
-			d.conclude(i, driver.Exit{At: now(), Note: endedWithNode, NodeFault: true})
+			d.conclude(i, driver.Exit{At: now(), Note: endedWithNode, NodeFault: true, Unobserved: true})
 		}
 	}
 	return nil

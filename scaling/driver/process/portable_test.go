@@ -90,7 +90,7 @@ func TestPortableInstancesDieWithTheirNode(t *testing.T) {
 	_ = node.Wait()
 
 	st, err := openPortable(t, portableConfig(dir)).Wait(t.Context(), "a")
-	if err != nil || !st.Exit.NodeFault {
+	if err != nil || !st.Exit.NodeFault || !st.Exit.Unobserved {
 		t.Errorf("after the restart: %+v, %v", st.Exit, err)
 	}
 }
