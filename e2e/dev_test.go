@@ -33,6 +33,7 @@ func alone(t *testing.T, script string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-ec", "ip link set lo up\n"+script)
 	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "TMPDIR="+ownTempDir(t))
+	cmd.Env = append(cmd.Env, "XDG_CONFIG_HOME=") // local tokens are saved there by port, and all scripts have the same ports
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:    true,            // as the nodes of other tests: Linux shares CPU time by session
 		Pdeathsig: syscall.SIGKILL, // a test binary that times out cancels nothing, and unshare ignores SIGTERM
@@ -118,7 +119,6 @@ func TestReadmeSessionOfTheCart(t *testing.T) {
 
 	out := alone(t, within+`
 ip address add 10.0.0.1/32 dev lo
-export PACELINE_LOGIN_FILE=$HOME/login.json # other tests must not find this login
 paceline() {
   case $1 in
   dev)
