@@ -43,14 +43,14 @@ type upgraded struct {
 }
 
 // install starts nodes of the binary under test.
-func install(t *testing.T, nodes int) *installation {
+func install(t *testing.T, nodes int, flags ...string) *installation {
 	t.Helper()
-	return installBinary(t, nodes, os.Getenv(binEnv))
+	return installBinary(t, nodes, os.Getenv(binEnv), flags...)
 }
 
-func installBinary(t *testing.T, nodes int, binary string) *installation {
+func installBinary(t *testing.T, nodes int, binary string, flags ...string) *installation {
 	t.Helper()
-	f := newFleet(t, nodes)
+	f := newFleet(t, nodes, flags...)
 	s := &installation{fleet: f, t: t, files: filepath.Join(f.dir, "files")}
 	if *unitFile != "" {
 		s.files = "/opt/paceline"

@@ -88,13 +88,19 @@ func redisImage(t *testing.T) (image string, clearUpAfter func(*node)) {
 
 // imageWith is [redisImage] for any programs of /usr/bin.
 func imageWith(t *testing.T, programs ...string) (image string, clearUpAfter func(*node)) {
-	needs(t, append([]string{"docker", "ldd"}, programs...)...)
+	needs(t, append([]string{"ldd"}, programs...)...)
+	return importImage(t, `programs=$(printf '/usr/bin/%s ' $1)
+		tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u)`, strings.Join(programs, " "))
+}
+
+// importImage is [redisImage] for the archive that a script prints, with arg as its $1.
+func importImage(t *testing.T, script, arg string) (image string, clearUpAfter func(*node)) {
+	needs(t, "docker")
 	needsEngine(t)
 
 	usesNodeImage.Store(true) // for the relays
 	image = fmt.Sprintf("paceline-e2e-%s-%d", strings.ToLower(t.Name()), os.Getpid())
-	outputOf(t, "sh", "-ec", `programs=$(printf '/usr/bin/%s ' $1)
-		tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) | docker import -c 'EXPOSE 6379' -c 'ENV PATH=/usr/bin' - $0`, image, strings.Join(programs, " "))
+	outputOf(t, "sh", "-ec", script+` | docker import -c 'EXPOSE 6379' -c 'ENV PATH=/usr/bin' - $0`, image, arg)
 
 	var owners []string
 	t.Cleanup(func() { // after the nodes have ended

@@ -47,7 +47,7 @@ func TestATemplatesTokenStays(t *testing.T) {
 	}
 }
 
-func TestWhoGetsATurnSecret(t *testing.T) {
+func TestWhoGetsATurnSecretAndLoopback(t *testing.T) {
 	for name, c := range map[string]struct {
 		level             int
 		hasTurns, getsOne bool
@@ -76,6 +76,10 @@ func TestWhoGetsATurnSecret(t *testing.T) {
 				got, isSet := w.environment("i1")[durablekeys.TurnSecretVariable]
 				if isSet != c.getsOne {
 					w.t.Fatalf("the variable is %q", got)
+				}
+
+				if isLoopback := w.started["i1"].Loopback; isLoopback != c.getsOne {
+					w.t.Errorf("starts on loopback: %t", isLoopback)
 				}
 
 				isTheProxies := got != "" && got == w.State().TurnSecretOf(row)

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -34,6 +35,31 @@ func serves(t *testing.T, st driver.Status) {
 		resp, err := c.Get("http://" + st.Address + "/healthz")
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	})
+}
+
+func TestALoopbackContainerPublishesNoPortElsewhere(t *testing.T) {
+	n := open(t)
+	n.cfg.Host = "0.0.0.0" // the only address beside loopback that every machine has
+	n.reopen(t)
+
+	s := app("turns", "")
+	s.Loopback, s.Container = true, &fsm.Container{Ports: []int{9000}}
+	st := n.run(t, s)
+	serves(t, st)
+
+	text, err := ask("GET", "/containers/"+n.nameOf("turns")+"/json", nil)
+	must(t, err)
+	var found struct {
+		NetworkSettings struct {
+			Ports map[string][]struct{ HostIP string }
+		}
+	}
+	must(t, json.Unmarshal([]byte(text), &found))
+
+	const want = "map[8080/tcp:[{127.0.0.1}] 9000/tcp:[{127.0.0.1}]]"
+	if got := fmt.Sprint(found.NetworkSettings.Ports); got != want || !strings.HasPrefix(st.Address, "127.0.0.1:") {
+		t.Errorf("the container at %s has the ports %s", st.Address, got)
+	}
 }
 
 func TestContainerIsConfined(t *testing.T) {

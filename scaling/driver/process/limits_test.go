@@ -143,6 +143,17 @@ func TestTheEnvironmentIsClean(t *testing.T) {
 	}
 }
 
+func TestALoopbackProcessGetsNoOtherAddress(t *testing.T) {
+	n := open(t, func(c *process.Config) { c.Host = "0.0.0.0" }) // the only address beside loopback that every machine has
+	s := sample("a", "env")
+	s.Loopback = true
+
+	st := n.run(t, s)
+	if out := n.output(t, "a", "hello"); !strings.Contains(out, "PACELINE_ADDRESS=127.0.0.1\n") || !strings.HasPrefix(st.Address, "127.0.0.1:") {
+		t.Errorf("the process at %s has printed %q", st.Address, out)
+	}
+}
+
 func TestArgumentsNameThePort(t *testing.T) {
 	n := open(t)
 	st := n.run(t, sample("a", "args", "$PORT", "--listen=:${PORT}", "$PORTS", "$PORT_2", "$HOME", "$", "{PORT}"))
