@@ -19,7 +19,7 @@ printf '#!/bin/sh\nexec python3 -m http.server --bind "$PACELINE_ADDRESS" -d pub
 chmod +x site/start
 deploy() {
   echo "$1" >site/public/app.js
-  paceline deploy site site --command start --min 3 --check-http / --check-timeout 5s --bake 1s >/dev/null
+  paceline deploy site site --command start --route --min 3 --check-http / --check-timeout 5s --bake 1s >/dev/null
 }
 remember() { seen=$(curl -sI 127.0.0.1:7780/app.js | sed -n 's/^last-modified: //ip' | tr -d '\r'); }
 ask() { echo "$1: $(curl -s -H "If-Modified-Since: $seen" '127.0.0.1:7780/app.js?[1-9]' | grep -c good) of 9"; }
