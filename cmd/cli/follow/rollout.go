@@ -52,7 +52,7 @@ func NextStepHint(r *fsm.Rollout) string {
 		remedy := cmp.Or(programRemedy(r), "deploy a working version")
 		return fmt.Sprintf("%s, or retry: paceline group resume %s", remedy, r.Group) + alternatives
 	case fsm.RolloutStalled:
-		return fmt.Sprintf("the rollout will continue automatically when it can; to watch it: paceline rollout status %s --watch", r.Group) + alternatives
+		return fmt.Sprintf("for the remedy, run: paceline status; the rollout then continues automatically; to watch it: paceline rollout status %s --watch", r.Group) + alternatives
 	}
 	return ""
 }
