@@ -98,7 +98,11 @@ func TestSuppliedCertificateIsCheckedAtOnce(t *testing.T) {
 	want[any](t, a.do("PATCH", "/v1/groups/web", `{`+service(`"a.example.com"`)+`}`, asAdmin), 200)
 
 	more := `{` + service(`"a.example.com","b.example.com"`) + `}`
-	refused(problem(t, a.do("PATCH", "/v1/groups/web", more, asAdmin), 422, fsm.Invalid), "is for a.example.com, not for b.example.com")
+	uncovered := problem(t, a.do("PATCH", "/v1/groups/web", more, asAdmin), 422, fsm.Invalid)
+	refused(uncovered, "is for a.example.com, not for b.example.com")
+	if !strings.HasPrefix(uncovered.Hint, "drop the host b.example.com, or store a certificate that also covers it") {
+		t.Errorf("got the hint %q", uncovered.Hint)
+	}
 	team := a.makeToken(`{"name":"team","role":"deployer","groups":["web"]}`)
 	refused(problem(t, a.do("PATCH", "/v1/groups/web", more, team), 403, fsm.Forbidden), "is not accessible")
 

@@ -40,11 +40,17 @@ func (h *Handlers) CheckSuppliedCertificate(c *api.Call, g *fsm.Group) error {
 	if err != nil || !exists { // Apply reports a missing secret
 		return err
 	}
-	if why := whyUnusable(c, value, hosts); why != "" {
-		return fsm.Errorf(fsm.Invalid, "secret", name, "is not usable as the certificate of group %s: %s", g.Name, why).
-			WithHint("store a chain and its key: cat fullchain.pem privkey.pem | paceline secret set %s", name)
+	why, uncoveredHost := whyUnusable(c, value, hosts)
+	if why == "" {
+		return nil
 	}
-	return nil
+
+	remedy := "store a chain and its key"
+	if uncoveredHost != "" {
+		remedy = "drop the host " + uncoveredHost + ", or store a certificate that also covers it"
+	}
+	return fsm.Errorf(fsm.Invalid, "secret", name, "is not usable as the certificate of group %s: %s", g.Name, why).
+		WithHint("%s: cat fullchain.pem privkey.pem | paceline secret set %s", remedy, name)
 }
 
 // checkCertificateValue refuses a new value for a secret unless it suits every service that has its certificate in it.
@@ -59,7 +65,7 @@ func checkCertificateValue(c *api.Call, s *fsm.State, name string, value []byte)
 		g, _ := s.Groups.Get(group)
 		hosts = append(hosts, g.Service.Hosts...)
 	}
-	if why := whyUnusable(c, value, hosts); why != "" {
+	if why, _ := whyUnusable(c, value, hosts); why != "" {
 		return fsm.Errorf(fsm.Invalid, "secret", name, "holds the certificate of group %s, and the new value is not usable: %s", strings.Join(users, ", "), why).
 			WithHint("nothing was changed; to move to other hosts, store their certificate in a new secret, and update --host and --https-secret together")
 	}
@@ -83,12 +89,12 @@ func checkKeepsIssuers(c *api.Call, s *fsm.State, name string, value []byte, hos
 	return nil
 }
 
-// whyUnusable describes why a secret's value is no certificate for all the hosts, or "". It quotes only the
-// certificate's names, which every client of the service sees.
-func whyUnusable(c *api.Call, value []byte, hosts []string) string {
+// whyUnusable describes why a secret's value is no certificate for all the hosts, or "". If the certificate is valid, it
+// also returns the first host that it does not cover. It quotes only the certificate's names, which every client sees.
+func whyUnusable(c *api.Call, value []byte, hosts []string) (why, uncoveredHost string) {
 	bundle, err := pemcert.Parse(value, c.Cluster().Now())
 	if err != nil {
-		return err.Error()
+		return err.Error(), ""
 	}
 
 	for _, host := range hosts {
@@ -102,9 +108,9 @@ func whyUnusable(c *api.Call, value []byte, hosts []string) string {
 			shown += ",..."
 		}
 		if shown == "" || !api.Printable(shown) {
-			return "the certificate is not for " + host
+			return "the certificate is not for " + host, host
 		}
-		return "the certificate is for " + shown + ", not for " + host
+		return "the certificate is for " + shown + ", not for " + host, host
 	}
-	return ""
+	return "", ""
 }
