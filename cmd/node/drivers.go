@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/monitoring/conditions"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -36,6 +37,10 @@ func (n *Node) newDrivers() error {
 	relaunch := relaunchGuard{cfg: &n.cfg, env: &n.env}
 	if err := relaunch.check(n.drivers); err != nil {
 		return err
+	}
+
+	if !n.cfg.PrivateInstances() {
+		n.log.Warn("this node starts no instances, because they would listen on a public address; restart it with "+permit.PrivateFlags, "address", n.cfg.InstanceHost())
 	}
 
 	n.row.Drivers = []string{} // the API never has null here
