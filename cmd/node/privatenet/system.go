@@ -27,7 +27,8 @@ type System struct {
 func Local() (*System, error) {
 	s := &System{Root: "/", Run: runProgram, LookPath: exec.LookPath}
 	if runtime.GOOS != "linux" || !s.exists("/run/systemd/system") {
-		return nil, failure(fsm.Invalid, "paceline network needs Linux with systemd").WithHint("run it on each of the cluster's machines")
+		return nil, failure(fsm.Invalid, "paceline network needs Linux with systemd").
+			WithHint("run it on each of the cluster's machines; without systemd, start the node with a private --instance-address, or with --allow-public-instances behind your own firewall")
 	}
 	if os.Geteuid() != 0 {
 		return nil, failure(fsm.Forbidden, "paceline network must run as root").WithHint("run it with sudo")
