@@ -1,6 +1,7 @@
 package socket_test
 
 import (
+	"errors"
 	"net"
 	"net/netip"
 	"os"
@@ -28,8 +29,11 @@ func TestOwnerOfAConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fd, err := unix.Socket(c.family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+			if errors.Is(err, unix.EAFNOSUPPORT) {
+				t.Skip("the kernel has no IPv6")
+			}
 			if err != nil {
-				t.Skip(err)
+				t.Fatal(err)
 			}
 			defer unix.Close(fd) //nolint:errcheck // nothing is written
 
