@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -46,8 +47,9 @@ func TestDurableKeysInPages(t *testing.T) {
 }
 
 func TestDurableKeysWithFailingAlarms(t *testing.T) {
-	reportOf := func(group string, keys ...[]byte) diagnosis.Report {
-		return diagnosis.Report{FailingAlarms: map[string]diagnosis.FailingAlarms{group: {Count: len(keys), Keys: keys}}}
+	reportOf := func(group string, keys ...[]byte) (r diagnosis.Report) {
+		r.AddWork(group, durablekeys.KindAlarm, diagnosis.Work{Failing: len(keys), Keys: keys})
+		return r
 	}
 	a := newAPI(t, func(c *httpapi.Config) {
 		c.Evidence = func(context.Context) diagnosis.Evidence {
@@ -68,11 +70,11 @@ func TestDurableKeysWithFailingAlarms(t *testing.T) {
 func TestDurableCountsAddTheRecentReports(t *testing.T) {
 	var now func() time.Time
 	reportOf := func(age time.Duration, alarms, messages int) diagnosis.Report {
-		return diagnosis.Report{
-			At:            now().Add(-age),
-			FailingAlarms: map[string]diagnosis.FailingAlarms{"lots": {Count: alarms}, "chat": {Count: 100}},
-			Messages:      map[string]diagnosis.Messages{"lots": {Failing: messages}},
-		}
+		r := diagnosis.Report{At: now().Add(-age)}
+		r.AddWork("lots", durablekeys.KindAlarm, diagnosis.Work{Failing: alarms})
+		r.AddWork("chat", durablekeys.KindAlarm, diagnosis.Work{Failing: 100})
+		r.AddWork("lots", durablekeys.KindMessage, diagnosis.Work{Failing: messages})
+		return r
 	}
 	a := newAPI(t, func(c *httpapi.Config) {
 		now = c.Cluster.Now
@@ -90,12 +92,13 @@ func TestDurableCountsAddTheRecentReports(t *testing.T) {
 }
 
 func TestDurableKeysWithFailingMessages(t *testing.T) {
-	reportOf := func(failures int, from ...string) diagnosis.Report {
-		var m diagnosis.Messages
+	reportOf := func(failures int, from ...string) (r diagnosis.Report) {
+		var m diagnosis.Work
 		for _, key := range from {
 			m.Examples = append(m.Examples, diagnosis.FailingMessage{From: []byte(key), To: []byte("\xff"), Failures: failures, NextTry: time.Unix(int64(failures), 0)})
 		}
-		return diagnosis.Report{Messages: map[string]diagnosis.Messages{"lots": m}}
+		r.AddWork("lots", durablekeys.KindMessage, m)
+		return r
 	}
 	a := newAPI(t, func(c *httpapi.Config) {
 		c.Evidence = func(context.Context) diagnosis.Evidence {

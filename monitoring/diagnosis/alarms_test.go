@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
@@ -35,9 +36,7 @@ func TestFailingAlarms(t *testing.T) {
 	}
 
 	for n, node := range []string{"n2", "n3"} {
-		r := c.in.Reports[node]
-		r.FailingAlarms = map[string]diagnosis.FailingAlarms{"lots": {Count: 2, Since: c.in.Now.Add(-time.Duration(n+1) * time.Minute), Keys: [][]byte{[]byte("alice")}}}
-		c.in.Reports[node] = r
+		c.reportWork(node, durablekeys.KindAlarm, diagnosis.Work{Failing: 2, Since: c.in.Now.Add(-time.Duration(n+1) * time.Minute), Keys: [][]byte{[]byte("alice")}})
 	}
 	p := c.findingsOfLots()["alarms_failing"]
 	contains(t, p.Message, "group lots has 4 failing alarms")
@@ -53,25 +52,19 @@ func TestFailingAlarms(t *testing.T) {
 	}
 }
 
-func (c *cluster) reportFailing(node string, failing diagnosis.FailingAlarms) {
-	r := c.in.Reports[node]
-	r.FailingAlarms = map[string]diagnosis.FailingAlarms{"lots": failing}
-	c.in.Reports[node] = r
-}
-
 func TestAFailingAlarmCountsOnceWhileItsShardMoves(t *testing.T) {
 	c := newDurableCluster(t)
-	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 10, Moved: 10})
+	c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Failing: 10, Moved: 10})
 	contains(t, c.findingsOfLots()["alarms_failing"].Message, "has 10 failing alarms")
 
-	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 7, Moved: 3})
-	c.reportFailing("n3", diagnosis.FailingAlarms{Count: 6})
+	c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Failing: 7, Moved: 3})
+	c.reportWork("n3", durablekeys.KindAlarm, diagnosis.Work{Failing: 6})
 	contains(t, c.findingsOfLots()["alarms_failing"].Message, "has 10 failing alarms")
 }
 
 func TestAlarmsThatTimeOutNameTheirSetting(t *testing.T) {
 	c := newDurableCluster(t)
-	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 1, TimedOut: 1})
+	c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Failing: 1, TimedOut: 1})
 	hint := c.findingsOfLots()["alarms_failing"].Hint
 	contains(t, hint, "longer than 30s")
 	contains(t, hint, "--alarm-timeout")
@@ -80,9 +73,7 @@ func TestAlarmsThatTimeOutNameTheirSetting(t *testing.T) {
 func TestLateAlarms(t *testing.T) {
 	c := newDurableCluster(t)
 	for node, delay := range map[string]time.Duration{"n2": 9 * time.Second, "n3": 57 * time.Second} {
-		r := c.in.Reports[node]
-		r.LateAlarms = map[string]time.Duration{"lots": delay}
-		c.in.Reports[node] = r
+		c.reportWork(node, durablekeys.KindAlarm, diagnosis.Work{Late: delay})
 	}
 	p := c.findingsOfLots()["alarms_late"]
 	contains(t, p.Message, "up to 57s late, because each instance gets 4 at a time")

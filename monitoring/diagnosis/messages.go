@@ -2,59 +2,13 @@ package diagnosis
 
 import (
 	"slices"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Messages is what one node knows of the delays and failures of a group's messages. The findings about alarms cover them.
-type Messages struct {
-	// Failing counts the messages that keep failing. Each holds up the later ones from its sender to its receiver.
-	Failing int `json:"failing,omitempty"`
-	// Examples are the few that have failed most often. They have users' data, so no finding has them.
-	Examples []FailingMessage `json:"examples,omitempty"`
-	// Delay is for how long the oldest message has been due that does not fail.
-	Delay time.Duration `json:"delay,omitempty"`
-	// IsAtLimit says that receivers at this node wait because their owner has reached the group's concurrency.
-	IsAtLimit bool `json:"isAtLimit,omitempty"`
-}
-
-// FailingMessage is a message that keeps failing.
-type FailingMessage struct {
-	From     []byte    `json:"from"`
-	To       []byte    `json:"to"`
-	ToGroup  string    `json:"toGroup,omitempty"`
-	Due      time.Time `json:"due"`
-	Failures int       `json:"failures"`
-	Error    string    `json:"error"`
-	NextTry  time.Time `json:"nextTry"`
-}
-
-// sumMessages adds up the nodes' reports on a group.
-func sumMessages(reports []Report, group string) (total Messages) {
-	for _, r := range reports {
-		m := r.Messages[group]
-		total.Failing += m.Failing
-		total.Examples = append(total.Examples, m.Examples...)
-		total.Delay = max(total.Delay, m.Delay)
-		total.IsAtLimit = total.IsAtLimit || m.IsAtLimit
-	}
-	return total
-}
-
-// earliestDue returns the earliest of a time, which may be zero, and the due times of the examples.
-func (m Messages) earliestDue(since time.Time) time.Time {
-	for _, example := range m.Examples {
-		if since.IsZero() || example.Due.Before(since) {
-			since = example.Due
-		}
-	}
-	return since
-}
-
 // explainRefusal returns why another group does not get a group's failing messages, and the remedy; "" if none refuses them.
-func (d *diagnosis) explainRefusal(sender string, messages Messages) (cause, hint string) {
-	for _, m := range messages.Examples {
+func (d *diagnosis) explainRefusal(sender string, messages []FailingMessage) (cause, hint string) {
+	for _, m := range messages {
 		g, exists := d.State.Groups.Get(m.ToGroup)
 		switch {
 		case m.ToGroup == "":

@@ -5,21 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
-func (c *cluster) reportMessages(node string, m diagnosis.Messages) {
-	r := c.in.Reports[node]
-	r.Messages = map[string]diagnosis.Messages{"lots": m}
-	c.in.Reports[node] = r
-}
-
 func TestFailingMessages(t *testing.T) {
 	c := newDurableCluster(t)
 	example := diagnosis.FailingMessage{From: []byte("alice"), To: []byte("alice2"), Due: c.in.Now.Add(-time.Hour), Error: "value alice3 is too large"}
-	c.reportMessages("n2", diagnosis.Messages{Failing: 2, Examples: []diagnosis.FailingMessage{example}})
-	c.reportMessages("n3", diagnosis.Messages{Failing: 1})
+	c.reportWork("n2", durablekeys.KindMessage, diagnosis.Work{Failing: 2, Since: example.Due, Examples: []diagnosis.FailingMessage{example}})
+	c.reportWork("n3", durablekeys.KindMessage, diagnosis.Work{Failing: 1})
 
 	p := c.findingsOfLots()["alarms_failing"]
 	contains(t, p.Message, "group lots has 3 failing messages; its version has no turns")
@@ -29,7 +24,7 @@ func TestFailingMessages(t *testing.T) {
 	withTurns := *g
 	withTurns.Template, withTurns.Version = "bank", 0
 	c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "bank", Driver: "process", Command: "/bank", Turns: true}}, fsm.PutGroup{Group: withTurns})
-	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 1, Since: c.in.Now.Add(-time.Minute)})
+	c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Failing: 1, Since: c.in.Now.Add(-time.Minute)})
 
 	p = c.findingsOfLots()["alarms_failing"]
 	contains(t, p.Message, "group lots has 1 failing alarm and 3 failing messages; each is retried")
@@ -41,24 +36,22 @@ func TestFailingMessages(t *testing.T) {
 
 func TestLateMessages(t *testing.T) {
 	c := newDurableCluster(t)
-	c.reportMessages("n2", diagnosis.Messages{Delay: 9 * time.Second})
+	c.reportWork("n2", durablekeys.KindMessage, diagnosis.Work{Delay: 9 * time.Second})
 	if found := c.findingsOfLots(); len(found) > 0 {
 		t.Errorf("with a short delay, the findings are %v", found)
 	}
 
-	c.reportMessages("n2", diagnosis.Messages{Delay: 40 * time.Second})
+	c.reportWork("n2", durablekeys.KindMessage, diagnosis.Work{Delay: 40 * time.Second})
 	p := c.findingsOfLots()["alarms_late"]
 	contains(t, p.Message, "the messages of group lots are up to 40s late, because their receivers are busy")
 	contains(t, p.Hint, "send to more keys")
 
-	c.reportMessages("n3", diagnosis.Messages{IsAtLimit: true})
+	c.reportWork("n3", durablekeys.KindMessage, diagnosis.Work{Late: time.Second})
 	p = c.findingsOfLots()["alarms_late"]
 	contains(t, p.Message, "up to 40s late, because each instance gets 4 at a time")
 	contains(t, p.Hint, "paceline group update lots --alarm-concurrency")
 
-	r := c.in.Reports["n3"]
-	r.LateAlarms = map[string]time.Duration{"lots": 50 * time.Second}
-	c.in.Reports["n3"] = r
+	c.reportWork("n3", durablekeys.KindAlarm, diagnosis.Work{Late: 50 * time.Second})
 	contains(t, c.findingsOfLots()["alarms_late"].Message, "the alarms and messages of group lots are up to 50s late")
 
 	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "lots-data", AlarmsPaused: true}})
@@ -75,7 +68,7 @@ func TestNoHintAdmitsARefusedSender(t *testing.T) {
 	sender := *g
 	sender.Template, sender.Version = "bank", 0
 	c.Must(fsm.PutGroup{Group: sender}, fsm.PutGroup{Group: fsm.Group{Name: "billing", Template: g.Template}})
-	c.reportMessages("n2", diagnosis.Messages{Failing: 1, Examples: []diagnosis.FailingMessage{{ToGroup: "billing", Due: c.in.Now.Add(-time.Hour)}}})
+	c.reportWork("n2", durablekeys.KindMessage, diagnosis.Work{Failing: 1, Examples: []diagnosis.FailingMessage{{ToGroup: "billing", Due: c.in.Now.Add(-time.Hour)}}})
 
 	p := c.findingsOfLots()["alarms_failing"]
 	contains(t, p.Message, "group billing does not accept its messages")

@@ -49,16 +49,8 @@ type Report struct {
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
 	// Unlinked has, by group, the internal services to which the group has connected without a link.
 	Unlinked map[string][]string `json:"unlinked,omitempty"`
-	// FailingAlarms has, by group, the alarms that the node keeps failing to deliver.
-	FailingAlarms map[string]FailingAlarms `json:"failingAlarms,omitempty"`
-	// LateAlarms has, by group, for how long the oldest alarm has waited for the capacity of its owner.
-	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
-	// Messages has, by group, the messages of turns that are late or keep failing at the node.
-	Messages map[string]Messages `json:"messages,omitempty"`
-	// Tasks has, by group, the tasks and results that are late or keep failing at the node.
-	Tasks map[string]Tasks `json:"tasks,omitempty"`
-	// Closings has, by group, the closing turns of listeners that keep failing at the node.
-	Closings map[string]Closings `json:"closings,omitempty"`
+	// ScheduledWork is the work of durable keys that is late or keeps failing at the node.
+	ScheduledWork
 	// PausedKeys counts, by group, the paused durable keys in the shards that the node leads.
 	PausedKeys map[string]int `json:"pausedKeys,omitempty"`
 	// LongQueues has, by group, the durable keys whose requests keep waiting at the node.

@@ -59,14 +59,15 @@ func (h *DurableHandlers) countDurableKeys(c *api.Call) error {
 		return api.Unavailable(c.Node() + " has no store")
 	}
 
-	reports, now := h.deps.Evidence(c.Ctx).Reports, c.Cluster().Now()
+	reports := diagnosis.RecentReports(h.deps.Evidence(c.Ctx).Reports, c.Cluster().Now())
 	out := client.List[client.DurableCounts]{Items: []client.DurableCounts{}}
 	for _, census := range h.deps.Counter.CountDurableKeys(c.Ctx) {
 		counts := client.DurableCounts{
 			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, PausedKeys: census.PausedKeys, Partial: !census.IsComplete,
 			Receipts: census.Receipts.Count, ReceiptBytes: census.Receipts.Bytes, MessageBytes: census.MessageBytes, Tasks: census.Tasks,
 		}
-		counts.FailingAlarms, counts.FailingMessages = diagnosis.FailingOf(census.Group, reports, now)
+		counts.FailingAlarms = diagnosis.SumWork(reports, census.Group, durablekeys.KindAlarm).Failing
+		counts.FailingMessages = diagnosis.SumWork(reports, census.Group, durablekeys.KindMessage).Failing
 		out.Items = append(out.Items, counts)
 	}
 	return c.JSON(http.StatusOK, out)
@@ -179,17 +180,15 @@ func (h *DurableHandlers) listFailing(ctx context.Context, group, prefix string,
 // reportedKeys returns the keys with failing alarms, tasks or closing turns, and the senders of failing messages with those messages.
 func (h *DurableHandlers) reportedKeys(ctx context.Context, group string) map[string][]diagnosis.FailingMessage {
 	reported := map[string][]diagnosis.FailingMessage{}
-	reports := h.deps.Evidence(ctx).Reports
-	for _, report := range reports {
-		for _, key := range slices.Concat(report.FailingAlarms[group].Keys, report.Tasks[group].Keys, report.Closings[group].Keys) {
+	reports := slices.Collect(maps.Values(h.deps.Evidence(ctx).Reports))
+	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindTask, durablekeys.KindClose} {
+		for _, key := range diagnosis.SumWork(reports, group, kind).Keys {
 			reported[string(key)] = nil
 		}
 	}
 
-	for _, report := range reports {
-		for _, m := range report.Messages[group].Examples {
-			reported[string(m.From)] = append(reported[string(m.From)], m)
-		}
+	for _, m := range diagnosis.SumWork(reports, group, durablekeys.KindMessage).Examples {
+		reported[string(m.From)] = append(reported[string(m.From)], m)
 	}
 	return reported
 }

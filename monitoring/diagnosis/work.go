@@ -1,0 +1,119 @@
+package diagnosis
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+)
+
+// Work is the trouble of one kind of a group's scheduled work, at one node or at all. Tasks include their results.
+type Work struct {
+	// Failing counts the work that keeps failing, and Unhandled the work that waits for a version that handles its kind.
+	Failing   int `json:"failing,omitempty"`
+	Unhandled int `json:"unhandled,omitempty"`
+	// TimedOut counts the failing work whose last delivery has timed out, and Moved the work that another node delivers next.
+	TimedOut int `json:"timedOut,omitempty"`
+	Moved    int `json:"moved,omitempty"`
+	// Keys are the few whose work has failed most often, and Examples describe that work if it is messages. Both are users'
+	// data, so no finding has them. Since is when the oldest of that work was due.
+	Keys     [][]byte         `json:"keys,omitempty"`
+	Examples []FailingMessage `json:"examples,omitempty"`
+	Since    time.Time        `json:"since,omitzero"`
+	// Late is for how long the oldest work has waited for a slot, and Delay for how long the oldest has been due.
+	Late  time.Duration `json:"late,omitempty"`
+	Delay time.Duration `json:"delay,omitempty"`
+}
+
+// FailingMessage is a message that keeps failing.
+type FailingMessage struct {
+	From     []byte    `json:"from"`
+	To       []byte    `json:"to"`
+	ToGroup  string    `json:"toGroup,omitempty"`
+	Due      time.Time `json:"due"`
+	Failures int       `json:"failures"`
+	Error    string    `json:"error"`
+	NextTry  time.Time `json:"nextTry"`
+}
+
+// Add adds further work.
+func (w *Work) Add(more Work) {
+	w.Failing += more.Failing
+	w.Unhandled += more.Unhandled
+	w.TimedOut += more.TimedOut
+	w.Moved += more.Moved
+	w.Keys, w.Examples = slices.Concat(w.Keys, more.Keys), slices.Concat(w.Examples, more.Examples)
+	w.Late, w.Delay = max(w.Late, more.Late), max(w.Delay, more.Delay)
+	if w.Since.IsZero() || (!more.Since.IsZero() && more.Since.Before(w.Since)) {
+		w.Since = more.Since
+	}
+}
+
+// ScheduledWork has a node's troubled [Work] by kind and group, under the JSON names that every release reads.
+type ScheduledWork struct {
+	Alarms     map[string]sentWork      `json:"failingAlarms,omitempty"`
+	Messages   map[string]sentWork      `json:"messages,omitempty"`
+	Tasks      map[string]sentWork      `json:"tasks,omitempty"`
+	Closings   map[string]sentWork      `json:"closings,omitempty"`
+	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
+}
+
+// sentWork repeats Failing and Late as release 0.8.0 spells them for alarms and messages.
+type sentWork struct {
+	Work
+	Count     int  `json:"count,omitempty"`
+	IsAtLimit bool `json:"isAtLimit,omitempty"`
+}
+
+func (s *ScheduledWork) byKind() map[string]map[string]sentWork {
+	return map[string]map[string]sentWork{
+		durablekeys.KindAlarm: s.Alarms, durablekeys.KindMessage: s.Messages, durablekeys.KindClose: s.Closings,
+		durablekeys.KindTask: s.Tasks, durablekeys.KindResult: s.Tasks,
+	}
+}
+
+// AddWork adds work of a group. It ignores the kinds that reach no owner.
+func (s *ScheduledWork) AddWork(group, kind string, w Work) {
+	if s.Alarms == nil {
+		*s = ScheduledWork{map[string]sentWork{}, map[string]sentWork{}, map[string]sentWork{}, map[string]sentWork{}, map[string]time.Duration{}}
+	}
+	if byGroup := s.byKind()[kind]; byGroup != nil {
+		w.Add(byGroup[group].Work)
+		byGroup[group] = sentWork{Work: w, Count: w.Failing, IsAtLimit: w.Late > 0}
+	}
+	if kind == durablekeys.KindAlarm {
+		s.LateAlarms[group] = w.Late
+	}
+}
+
+// WorkOf returns a group's work of a kind.
+func (s *ScheduledWork) WorkOf(group, kind string) Work {
+	w := s.byKind()[kind][group]
+	w.Failing = max(w.Failing, w.Count)
+	if kind == durablekeys.KindAlarm {
+		w.Late = s.LateAlarms[group]
+	}
+	if w.IsAtLimit {
+		w.Late = max(w.Late, time.Nanosecond)
+	}
+	return w.Work
+}
+
+// SumWork adds up the nodes' reports. Two nodes may report work whose shard has moved between them, so Failing is the least
+// that the reports prove.
+func SumWork(reports []Report, group, kind string) (total Work) {
+	most := 0
+	for _, r := range reports {
+		w := r.WorkOf(group, kind)
+		total.Add(w)
+		most = max(most, w.Failing)
+	}
+	total.Failing = max(most, total.Failing-total.Moved)
+	return total
+}
+
+// RecentReports returns the reports that still describe their nodes.
+func RecentReports(byNode map[string]Report, now time.Time) []Report {
+	return slices.DeleteFunc(slices.Collect(maps.Values(byNode)), func(r Report) bool { return !r.IsRecent(now) })
+}
