@@ -112,11 +112,18 @@ type Failure struct {
 	// Crashed is the release of the owner that has crashed during it, or 0. HasResponse says that the owner has responded instead.
 	Crashed     ReleaseID
 	HasResponse bool
-	// Count is the number of failures in a row, and RetryIn the time until the next try.
+	// IsAttempt says that it uses up one of a task's attempts.
+	IsAttempt bool
+	// Count is the number of failures in a row, and RetryIn the time until the next try; 0 after a task's last attempt.
 	Count   int
 	RetryIn time.Duration
 	// Due is when the work was first due.
 	Due time.Time
+}
+
+// IsWaiting reports whether the work only waits: for its key to be resumed, or for a version that handles it.
+func (f *Failure) IsWaiting() bool {
+	return f.Status == StatusPaused || f.Status == StatusNoTasks || f.Status == StatusNoListeners
 }
 
 // AlarmTimeout returns how long the handler of an alarm may take in a service with durable keys.

@@ -44,10 +44,7 @@ type Alarm struct {
 	At, NextTry time.Time
 	// IsRinging says that its deliveries have begun. The program no longer sees it then.
 	IsRinging bool
-	Failures  int
-	// LastStatus is the status of the last failure; see [DescribeFailure].
-	LastStatus int
-	Crashes    Crashes
+	Tries
 }
 
 // State returns what the key's program sees. A ringing alarm is left out: a program that saw it would rely on it for work

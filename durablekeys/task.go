@@ -47,10 +47,9 @@ type WaitingTask struct {
 	// Since is when it was started, or when it ended.
 	Since   time.Time
 	Timeout time.Duration
-	// Attempts is how many it may use, and Used how many have failed.
-	Attempts, Used int
-	// Failures counts the failed deliveries of the task, or else of its result. LastError and NextTry belong to the last one.
-	Failures  int
-	LastError string
-	NextTry   time.Time
+	// Attempts is how many it may use.
+	Attempts int
+	// Tries are those of the task, or else of its result, which keeps only Used.
+	Tries
+	NextTry time.Time
 }

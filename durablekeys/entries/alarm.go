@@ -133,13 +133,8 @@ func (k *key) ring() error {
 type Outcome struct {
 	// ID is the revision that set the alarm.
 	ID uint64
-	// RetryIn is 0 if the alarm was delivered. Otherwise Status is the delivery's, or 0.
-	RetryIn time.Duration
-	Status  int
-	// Crashed is the release of the owner that has crashed during the delivery, or 0. HasResponse says that the owner has
-	// responded instead.
-	Crashed     durablekeys.ReleaseID
-	HasResponse bool
+	// Failure is zero if the alarm was delivered.
+	durablekeys.Failure
 }
 
 // settle leaves any other alarm alone.
@@ -155,11 +150,7 @@ func (k *key) settle(o Outcome) error {
 	case o.Status == durablekeys.StatusPaused:
 		return k.postponeAlarm()
 	default:
-		if o.Status != durablekeys.StatusParked {
-			a.failures++
-		}
-		a.crashes = a.crashes.After(o.Crashed, o.HasResponse)
-		a.lastStatus = uint16(o.Status)
+		a.Tries = a.After(&o.Failure)
 		a.nextTry = max(a.nextTry+1, roundUp(k.now.Add(o.RetryIn)))
 	}
 
@@ -170,7 +161,5 @@ func (k *key) settle(o Outcome) error {
 func describeAlarm(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.name)
 	h, _ := parseHead([]byte(stored))
-	d.HasTimedOut = h.alarm.lastStatus == durablekeys.StatusTimedOut
-	d.IsSuspect = h.alarm.crashes.Count > 0
-	return d
+	return d.with(h.alarm.Tries)
 }

@@ -3,6 +3,8 @@ package entries
 import (
 	"strconv"
 	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
 )
 
 // Position is the name of an entry that orders one kind of a shard's work by its time: a letter for that kind's index,
@@ -47,6 +49,18 @@ func (r *Result) schedule(p Position) {
 	r.Scheduled = append(r.Scheduled, p)
 }
 
+// move gives work the position next in place of stored, which is "" for none.
+func (k *key) move(stored, next Position) {
+	if next == stored {
+		return
+	}
+	if stored != "" {
+		k.shard.Delete(string(stored))
+	}
+	k.shard.Put(string(next), "")
+	k.result.schedule(next)
+}
+
 // Due is work whose time has come. It is a hint, which its delivery checks again.
 type Due struct {
 	Position Position
@@ -60,6 +74,12 @@ type Due struct {
 	HasTimedOut, IsSuspect bool
 	// Run is that of a task or a result.
 	Run Run
+}
+
+// with returns the work with what its tries mean for the queue.
+func (d Due) with(t durablekeys.Tries) Due {
+	d.HasTimedOut, d.IsSuspect = t.HasTimedOut(), t.Crashes.Count > 0
+	return d
 }
 
 // Searchable is a shard in which due work is searched.

@@ -21,13 +21,11 @@ type head struct {
 type alarm struct {
 	id          uint64 // 0 for none
 	at, nextTry int64
-	failures    uint32
-	lastStatus  uint16
-	isRinging   bool
+	durablekeys.Tries
+	isRinging bool
 	// followsCalendar says that at is a calendar time that was set during a clock offset, from feature level 16.
 	// Until the alarm rings, nextTry is then only its next check.
 	followsCalendar bool
-	crashes         durablekeys.Crashes
 	// turn is the ID of its turn. It is zero for an alarm that was set below feature level 17, or by the storage protocol.
 	turn turnID
 }
@@ -61,7 +59,7 @@ func (h head) append(b []byte) []byte {
 	case !h.alarm.turn.isZero():
 		b = h.appendFields(append(b, turnIDFormat))
 		return append(h.appendExtra(b), h.alarm.turn[:]...)
-	case h.generation != 0 || h.alarm.crashes.Count != 0:
+	case h.generation != 0 || h.alarm.Crashes.Count != 0:
 		return h.appendExtra(h.appendFields(append(b, longFormat)))
 	}
 	return h.appendFields(append(b, headFormat))
@@ -70,8 +68,8 @@ func (h head) append(b []byte) []byte {
 // appendExtra appends the generation and the crashes.
 func (h head) appendExtra(b []byte) []byte {
 	b = order.AppendUint64(b, h.generation)
-	b = order.AppendUint32(b, uint32(h.alarm.crashes.Release))
-	return append(b, byte(h.alarm.crashes.Count))
+	b = order.AppendUint32(b, uint32(h.alarm.Crashes.Release))
+	return append(b, byte(h.alarm.Crashes.Count))
 }
 
 // appendFields appends what all formats have.
@@ -86,8 +84,8 @@ func (h head) appendFields(b []byte) []byte {
 	b = order.AppendUint64(b, h.alarm.id)
 	b = order.AppendUint64(b, uint64(h.alarm.at))
 	b = order.AppendUint64(b, uint64(h.alarm.nextTry))
-	b = order.AppendUint32(b, h.alarm.failures)
-	b = order.AppendUint16(b, h.alarm.lastStatus)
+	b = order.AppendUint32(b, uint32(h.alarm.Failures))
+	b = order.AppendUint16(b, uint16(h.alarm.LastStatus))
 	return append(b, h.alarm.bits())
 }
 
@@ -127,13 +125,13 @@ func parseHead(b []byte) (head, error) {
 	if b = b[headSize:]; len(b) > 0 {
 		h.alarm = alarm{
 			id: order.Uint64(b), at: int64(order.Uint64(b[8:])), nextTry: int64(order.Uint64(b[16:])),
-			failures: order.Uint32(b[24:]), lastStatus: order.Uint16(b[28:]),
+			Failures: int(order.Uint32(b[24:])), LastStatus: int(order.Uint16(b[28:])),
 			isRinging: b[30]&ringingBit != 0, followsCalendar: b[30]&calendarBit != 0, turn: turn,
 		}
 	}
 	if extra != nil {
 		h.generation = order.Uint64(extra)
-		h.alarm.crashes = durablekeys.Crashes{Release: durablekeys.ReleaseID(order.Uint32(extra[8:])), Count: int(extra[12])}
+		h.alarm.Crashes = durablekeys.Crashes{Release: durablekeys.ReleaseID(order.Uint32(extra[8:])), Count: int(extra[12])}
 	}
 	return h, nil
 }
@@ -147,7 +145,7 @@ func (h head) summary(key string) durablekeys.Summary {
 	if a := h.alarm; a.id != 0 {
 		s.Alarm = durablekeys.Alarm{
 			ID: a.id, TurnID: a.turn.String(), At: time.UnixMilli(a.at).UTC(), NextTry: time.UnixMilli(a.nextTry).UTC(),
-			IsRinging: a.isRinging, Failures: int(a.failures), LastStatus: int(a.lastStatus), Crashes: a.crashes,
+			IsRinging: a.isRinging, Tries: a.Tries,
 		}
 	}
 	return s

@@ -28,17 +28,15 @@ type Listener struct {
 	// Reason is "" until it has ended, which was at Since.
 	Reason durablekeys.Reason
 	Since  time.Time
-	// Failures and Crashes count the failed deliveries of its closing turn.
-	Failures int
-	Crashes  durablekeys.Crashes
+	// Tries are those of its closing turn.
+	durablekeys.Tries
 
 	k *key
 	// first is the cursor of its opening, and frames the number of its last frame.
-	first       durablekeys.Cursor
-	frames      uint64
-	attachment  string
-	nextTry     time.Time
-	hasTimedOut bool
+	first      durablekeys.Cursor
+	frames     uint64
+	attachment string
+	nextTry    time.Time
 	// stored is its position in the store; "" for none.
 	stored Position
 }
@@ -74,7 +72,7 @@ func (k *key) parseListener(id, stored string) (*Listener, error) {
 	l := &Listener{ID: id, k: k, Reason: durablekeys.Reason(in.Bytes()), first: readCursor(&in), frames: in.Uint(), attachment: string(in.Bytes())}
 	if l.Reason != "" {
 		l.Since, l.nextTry = time.UnixMilli(int64(in.Uint())), time.UnixMilli(int64(in.Uint()))
-		l.Failures, l.hasTimedOut = int(in.Uint()), in.Uint() != 0
+		l.Failures, l.LastStatus = int(in.Uint()), statusOf(in.Uint() != 0)
 		l.Crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
 	}
 	if in.Bad {
@@ -93,20 +91,11 @@ func (l *Listener) save() {
 	b := appendNumbers(replica.AppendText(nil, string(l.Reason)), l.first.Number, l.first.ID, l.frames)
 	b = replica.AppendText(b, l.attachment)
 	if l.Reason != "" {
-		b = appendFlag(appendNumbers(b, uint64(l.Since.UnixMilli()), uint64(l.nextTry.UnixMilli()), uint64(l.Failures)), l.hasTimedOut)
+		b = appendFlag(appendNumbers(b, uint64(l.Since.UnixMilli()), uint64(l.nextTry.UnixMilli()), uint64(l.Failures)), l.HasTimedOut())
 		b = appendNumbers(b, uint64(l.Crashes.Count), uint64(l.Crashes.Release))
 	}
 	l.k.shard.Put(l.k.listenerName(l.ID), string(b))
-
-	next := l.position()
-	if next == l.stored {
-		return
-	}
-	if l.stored != "" {
-		l.k.shard.Delete(string(l.stored))
-	}
-	l.k.shard.Put(string(next), "")
-	l.k.result.schedule(next)
+	l.k.move(l.stored, l.position())
 }
 
 // end ends those of some listeners that are open, and returns their IDs. own, which may be nil, has changes that are not stored yet.
@@ -168,7 +157,7 @@ func WalkListeners(shard Shard, from string, visit func(key, id string)) (next s
 func describeClosing(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.listenerName(d.Suffix))
 	if l, err := k.parseListener(d.Suffix, stored); err == nil {
-		d.HasTimedOut, d.IsSuspect = l.hasTimedOut, l.Crashes.Count > 0
+		return d.with(l.Tries)
 	}
 	return d
 }
@@ -196,14 +185,11 @@ func FailClosing(shard Shard, owner, id string, f *durablekeys.Failure, now time
 	}
 
 	retryIn := f.RetryIn
-	switch f.Status {
-	case durablekeys.StatusPaused, durablekeys.StatusNoListeners, durablekeys.StatusParked: // thousands may wait for days
+	if f.IsWaiting() || f.Status == durablekeys.StatusParked { // thousands may wait for days
 		retryIn = max(retryIn, min(now.Sub(l.Since)/10, maxClosingPause))
-	default:
-		l.Failures++
-		l.hasTimedOut, l.Crashes = f.Status == durablekeys.StatusTimedOut, l.Crashes.After(f.Crashed, f.HasResponse)
 	}
 
+	l.Tries = l.After(f)
 	l.nextTry = time.UnixMilli(roundUp(now.Add(retryIn)))
 	l.save()
 	return k.result, nil

@@ -26,8 +26,6 @@ const (
 	maxRelease = 4 * maxBatch
 	// releaseDelay is how long delivered messages wait for a later one, with which their release can travel.
 	releaseDelay = time.Second
-	// maxErrorLength bounds the stored description of a failure.
-	maxErrorLength = 300
 )
 
 // share is how full a turn may make an outbox, as a multiple of the limits for a client's turn. The turns of messages get more,
@@ -191,9 +189,7 @@ type Batch struct {
 	Release []MessageID
 	// StartBy is when the turns must have begun. It counts from the moment at which the messages were still in the outbox.
 	StartBy time.Time
-	// Failures counts the failed deliveries in a row.
-	Failures int
-	Crashes  durablekeys.Crashes
+	durablekeys.Tries
 	// WasPaused says that the last delivery has found the receiver paused.
 	WasPaused bool
 }
@@ -210,7 +206,7 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 		return nil, k.result, nil
 	}
 
-	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
+	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Tries: p.Tries}
 	b.ToGroup, b.WasPaused = p.group, p.wasPaused()
 	bytes := 0
 	p.scan(func(m lazyMessage) bool {
@@ -251,7 +247,7 @@ func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, 
 		p.postponeEarly()
 	}
 	if o.Delivered > 0 || (len(b.Messages) == 0 && o.Failure == nil) {
-		p.forgetFailures()
+		p.Tries = durablekeys.Tries{}
 	}
 
 	var retryIn time.Duration
@@ -277,11 +273,7 @@ func (p *pair) noteFailure(f *durablekeys.Failure) (retryIn time.Duration) {
 		return p.notePause()
 	}
 
-	if f.Status != durablekeys.StatusParked {
-		p.failures++
-	}
-	p.lastError = f.Error[:min(len(f.Error), maxErrorLength)]
-	p.crashes = p.crashes.After(f.Crashed, f.HasResponse)
+	p.Tries = p.After(f)
 	return f.RetryIn
 }
 

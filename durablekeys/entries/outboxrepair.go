@@ -38,12 +38,12 @@ func (r *repair) eachPair(use func(*pair, *budget)) (err error) {
 func (r *repair) retryMessages() error {
 	now := r.k.now.UnixMilli()
 	return r.eachPair(func(p *pair, b *budget) {
-		isDue := p.nextTry <= now && p.crashes.Count == 0
-		if p.failures == 0 || p.first == "" || isDue {
+		isDue := p.nextTry <= now && p.Crashes.Count == 0
+		if p.Failures == 0 || p.first == "" || isDue {
 			return
 		}
 
-		p.crashes = durablekeys.Crashes{}
+		p.Crashes = durablekeys.Crashes{}
 		p.save(min(p.nextTry, now))
 		p.k.result.schedule(p.position())
 		p.spend(b)
@@ -55,7 +55,7 @@ func (r *repair) retryMessages() error {
 func (p *pair) spend(b *budget) {
 	b.spend(p.name() + p.group + p.to)
 	b.spend(string(p.position()))
-	b.bytes += len(p.position()) + len(p.lastError) + idLength*len(p.delivered)
+	b.bytes += len(p.position()) + len(p.LastError) + idLength*len(p.delivered)
 }
 
 func (r *repair) discardMessages() error {
@@ -109,7 +109,7 @@ func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 	}
 
 	if first != p.first {
-		p.forgetFailures()
+		p.Tries = durablekeys.Tries{}
 	}
 	p.first = first
 	p.reschedule(time.UnixMilli(p.nextTry).Sub(p.k.now))
@@ -176,8 +176,8 @@ func (p *pair) waiting(m Message) durablekeys.Waiting {
 	if byCalendar, hasMark := m.rank.byCalendar(); hasMark {
 		w.Due = byCalendar.time().UTC()
 	}
-	if m.rank == p.first && p.failures > 0 {
-		w.Failures, w.LastError, w.NextTry = p.failures, p.lastError, time.UnixMilli(p.nextTry).UTC()
+	if m.rank == p.first && p.Failures > 0 {
+		w.Failures, w.LastError, w.NextTry = p.Failures, p.LastError, time.UnixMilli(p.nextTry).UTC()
 	}
 	return w
 }

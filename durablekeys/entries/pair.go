@@ -94,10 +94,8 @@ type pair struct {
 	clock int64
 	// nextTry is the time in the pair's position; 0 while the pair is not stored.
 	nextTry int64
-	// failures counts those of the first message in a row, and lastError describes the last.
-	failures  int
-	lastError string
-	crashes   durablekeys.Crashes
+	// Tries are those of the first message.
+	durablekeys.Tries
 	// delivered are the deleted messages whose receipts have yet to be released.
 	delivered []MessageID
 }
@@ -134,17 +132,18 @@ func (k *key) loadPair(id ReceiverID) (*pair, error) {
 func (k *key) parsePair(id ReceiverID, stored string) (*pair, error) {
 	p := &pair{k: k, id: id}
 	in := replica.Reader{B: []byte(stored)}
-	p.sent, p.clock, p.nextTry, p.failures = in.Uint(), int64(in.Uint()), int64(in.Uint()), int(in.Uint())
-	p.to, p.first, p.lastError = string(in.Bytes()), rank(in.Bytes()), string(in.Bytes())
+	p.sent, p.clock, p.nextTry, p.Failures = in.Uint(), int64(in.Uint()), int64(in.Uint()), int(in.Uint())
+	p.to, p.first, p.LastError = string(in.Bytes()), rank(in.Bytes()), string(in.Bytes())
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
 		p.delivered = append(p.delivered, MessageID(in.Bytes()))
 	}
 	if len(in.B) > 0 {
-		p.crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
+		p.Crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
 	}
 	if len(in.B) > 0 { // from feature level 16
 		p.group = string(in.Bytes())
 	}
+	p.LastStatus = statusOf(p.LastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut))
 	if in.Bad {
 		return nil, errDamaged()
 	}
@@ -159,12 +158,10 @@ func describePair(shard Searchable, k *key, d Due) Due {
 	}
 
 	d.ToGroup, d.To = p.group, p.to
-	d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
-	d.IsSuspect = p.crashes.Count > 0
 	if !p.awaitsRetry() && p.first != "" && p.first.time().Before(d.At) {
 		d.At = p.first.time()
 	}
-	return d
+	return d.with(p.Tries)
 }
 
 // save writes the record, and moves the pair to the position of a time.
@@ -177,23 +174,19 @@ func (p *pair) save(nextTry int64) {
 		p.k.shard.Put(string(p.position()), "")
 	}
 
-	b := appendNumbers(nil, p.sent, uint64(p.clock), uint64(p.nextTry), uint64(p.failures))
-	b = replica.AppendText(replica.AppendText(replica.AppendText(b, p.to), string(p.first)), p.lastError)
+	b := appendNumbers(nil, p.sent, uint64(p.clock), uint64(p.nextTry), uint64(p.Failures))
+	b = replica.AppendText(replica.AppendText(replica.AppendText(b, p.to), string(p.first)), p.LastError)
 	b = appendNumbers(b, uint64(len(p.delivered)))
 	for _, id := range p.delivered {
 		b = replica.AppendText(b, string(id))
 	}
-	if p.crashes.Count > 0 || p.group != "" {
-		b = appendNumbers(b, uint64(p.crashes.Count), uint64(p.crashes.Release))
+	if p.Crashes.Count > 0 || p.group != "" {
+		b = appendNumbers(b, uint64(p.Crashes.Count), uint64(p.Crashes.Release))
 	}
 	if p.group != "" {
 		b = replica.AppendText(b, p.group)
 	}
 	p.k.shard.Put(p.name(), string(b))
-}
-
-func (p *pair) forgetFailures() {
-	p.failures, p.lastError, p.crashes = 0, "", durablekeys.Crashes{}
 }
 
 func (p *pair) remove() {

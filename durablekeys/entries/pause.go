@@ -16,7 +16,7 @@ import (
 const (
 	// maxPauseCheck bounds the interval of messages, which grows with their age.
 	maxPauseCheck = 10 * time.Second
-	// receiverIsPaused is the lastError of a pair whose last delivery has found a pause.
+	// receiverIsPaused is the LastError of a pair whose last delivery has found a pause.
 	receiverIsPaused = "the receiver is paused"
 )
 
@@ -78,14 +78,14 @@ func (k *key) postponeAlarm() error {
 
 // notePause records that the pair's receiver is paused, and returns when to try again.
 func (p *pair) notePause() (retryIn time.Duration) {
-	p.failures, p.lastError = 0, receiverIsPaused
+	p.Failures, p.LastError = 0, receiverIsPaused
 
 	age := p.k.now.Sub(p.first.time())
 	return min(max(age/10, durablekeys.PauseCheck), maxPauseCheck)
 }
 
 // wasPaused reports whether the pair's last delivery has found its receiver paused.
-func (p *pair) wasPaused() bool { return p.failures == 0 && p.lastError == receiverIsPaused }
+func (p *pair) wasPaused() bool { return p.Failures == 0 && p.LastError == receiverIsPaused }
 
 // awaitsRetry reports whether the pair's next try follows from its last delivery, and not from its first message.
-func (p *pair) awaitsRetry() bool { return p.failures > 0 || p.wasPaused() }
+func (p *pair) awaitsRetry() bool { return p.Failures > 0 || p.wasPaused() }

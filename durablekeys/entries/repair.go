@@ -283,7 +283,7 @@ func (r *repair) ringAlarm() (err error) {
 		return fsm.Errorf(fsm.Conflict, "", "", "the key is paused").WithHint("nothing was changed; resume it with `paceline durable resume`")
 	case a.isRinging:
 		a.nextTry = r.k.now.UnixMilli()
-		a.crashes = durablekeys.Crashes{}
+		a.Crashes = durablekeys.Crashes{}
 		err = r.k.save()
 	case !a.turn.isZero():
 		r.k.alarmTurn = a.turn

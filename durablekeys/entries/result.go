@@ -1,7 +1,6 @@
 package entries
 
 import (
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -19,15 +18,11 @@ func (t *Task) end(result, reason string) {
 		t.k.shard.Put(t.resultName(), result)
 	}
 
-	t.IsEnded, t.Error = true, shortenError(reason)
+	t.IsEnded, t.Error = true, durablekeys.ShortenError(reason)
 	t.Since, t.NextTry = t.k.now, t.k.now
-	t.Failures, t.LastError, t.hasTimedOut = 0, "", false
+	t.Tries = durablekeys.Tries{Used: t.Used}
 	t.Run = Run{Number: t.Run.Number + 1}
 	t.save()
-}
-
-func shortenError(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxErrorLength)], "")
 }
 
 // remove deletes a result. The caller lowers the key's count.
@@ -87,21 +82,3 @@ func (t *Task) consume(k *key, _ []byte) error {
 }
 
 func (t *Task) outcomeSize() int { return len(t.Result) + len(t.Error) }
-
-// FailResult moves a result whose turn has not taken effect to its next try.
-func (r TaskRef) FailResult(shard Shard, f *durablekeys.Failure, now time.Time) (Result, error) {
-	t, err := openTask(shard, r.Key, r.ID, now)
-	if t == nil || !t.IsEnded {
-		return Result{}, err
-	}
-
-	if f.Status != durablekeys.StatusPaused {
-		if f.Status != durablekeys.StatusParked {
-			t.Failures++
-		}
-		t.LastError, t.hasTimedOut = shortenError(f.Error), f.Status == durablekeys.StatusTimedOut
-		t.Crashes = t.Crashes.After(f.Crashed, f.HasResponse)
-	}
-	t.postpone(f.RetryIn)
-	return t.k.result, nil
-}

@@ -43,16 +43,14 @@ type Run struct {
 // Task is the record of a task or of its result. JSON and Result are only set by the functions that say so.
 type Task struct {
 	durablekeys.WaitingTask
-	Run     Run
-	Crashes durablekeys.Crashes
+	Run Run
 	// Trace is that of the turn that has started the task.
 	Trace durablekeys.Trace
 	// Time is the calendar's, when a run begins.
 	Time time.Time
 
-	k           *key
-	hasTimedOut bool
-	bodySize    int
+	k        *key
+	bodySize int
 	// stored is its position in the store; "" for a new one.
 	stored Position
 }
@@ -96,7 +94,7 @@ func (k *key) parseTask(id, stored string) (*Task, error) {
 	t := &Task{k: k, WaitingTask: readWaitingTask(&in)}
 	t.Run = Run{Number: in.Uint(), Process: Process{Node: string(in.Bytes()), ID: string(in.Bytes())}}
 	t.Crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
-	t.bodySize, t.hasTimedOut = int(in.Uint()), in.Uint() != 0
+	t.bodySize, t.LastStatus = int(in.Uint()), statusOf(in.Uint() != 0)
 	if len(in.B) > 0 {
 		t.Trace = durablekeys.ParseTrace(string(in.Bytes()))
 	}
@@ -114,21 +112,20 @@ func (t *Task) save() {
 	b := appendNumbers(appendWaitingTask(nil, &t.WaitingTask), t.Run.Number)
 	b = replica.AppendText(replica.AppendText(b, t.Run.Process.Node), t.Run.Process.ID)
 	b = appendNumbers(b, uint64(t.Crashes.Count), uint64(t.Crashes.Release), uint64(t.bodySize))
-	b = appendFlag(b, t.hasTimedOut)
+	b = appendFlag(b, t.HasTimedOut())
 	if t.Trace != "" {
 		b = replica.AppendText(b, string(t.Trace))
 	}
 	t.k.shard.Put(t.k.taskName(t.ID), string(b))
+	t.k.move(t.stored, t.position())
+}
 
-	next := t.position()
-	if next == t.stored {
-		return
+// statusOf returns the last status of a record that stores only whether its delivery has timed out.
+func statusOf(hasTimedOut bool) int {
+	if hasTimedOut {
+		return durablekeys.StatusTimedOut
 	}
-	if t.stored != "" {
-		t.k.shard.Delete(string(t.stored))
-	}
-	t.k.shard.Put(string(next), "")
-	t.k.result.schedule(next)
+	return 0
 }
 
 // appendWaitingTask appends all but the ID, the body and the result.
@@ -169,7 +166,8 @@ func (k *key) eachTask(from string, use func(*Task) bool) (err error) {
 func describeTask(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.taskName(d.Suffix))
 	if t, err := k.parseTask(d.Suffix, stored); err == nil {
-		d.Run, d.HasTimedOut, d.IsSuspect = t.Run, t.hasTimedOut, t.Crashes.Count > 0
+		d.Run = t.Run
+		return d.with(t.Tries)
 	}
 	return d
 }
@@ -220,25 +218,22 @@ func (r TaskRef) Begin(shard Shard, by Process, now time.Time) (*Task, Result, e
 	return t, t.k.result, nil
 }
 
-// Postpone moves a task or a result to a later try, and counts nothing.
-func (r TaskRef) Postpone(shard Shard, delay time.Duration, now time.Time) (Result, error) {
+// Fail moves a result, or a task that was not sent, to its next try.
+func (r TaskRef) Fail(shard Shard, f *durablekeys.Failure, now time.Time) (Result, error) {
 	t, err := openTask(shard, r.Key, r.ID, now)
 	if t == nil || t.Run != r.Run {
 		return Result{}, err
 	}
 
-	t.postpone(delay)
+	t.Tries = t.After(f)
+	t.postpone(f.RetryIn)
 	return t.k.result, nil
 }
 
 // TaskOutcome is how a run has ended: with a Result in JSON, with the program's Error, or else with a failure.
 type TaskOutcome struct {
 	Result, Error string
-
-	// Failure describes a failed run, and RetryIn is the pause after it. IsAttempt says that it uses up an attempt.
-	Failure                string
-	RetryIn                time.Duration
-	IsAttempt, HasTimedOut bool
+	Failure       durablekeys.Failure
 }
 
 // Settle records the outcome of a run. A reply ends the task whichever run has got it, but only the failure of the record's run
@@ -251,17 +246,13 @@ func (r TaskRef) Settle(shard Shard, o *TaskOutcome, next Process, now time.Time
 	case o.Result != "" || o.Error != "":
 		t.end(o.Result, o.Error)
 	case t.Run != r.Run:
-	case o.IsAttempt && t.Used+1 >= t.Attempts:
+	case o.Failure.IsAttempt && t.Used+1 >= t.Attempts:
 		t.Used++
-		t.end("", "its last attempt has failed: "+o.Failure)
+		t.end("", "its last attempt has failed: "+o.Failure.Error)
 	default:
-		if o.IsAttempt {
-			t.Used++
-		}
-		t.Failures++
-		t.LastError, t.hasTimedOut = shortenError(o.Failure), o.HasTimedOut
+		t.Tries = t.After(&o.Failure)
 		t.Run = Run{Number: t.Run.Number + 1, Process: next}
-		t.postpone(o.RetryIn)
+		t.postpone(o.Failure.RetryIn)
 	}
 	return t.k.result, nil
 }

@@ -96,11 +96,8 @@ func (d *alarmDelivery) send(ctx context.Context, isLast bool) (status int, err 
 		return durablekeys.StatusParked, nil
 	}
 
-	var failingSince time.Time
-	if d.alarm.Failures > 0 {
-		failingSince = d.alarm.At
-	}
-	if !expectsTurns(st, group, key) {
+	failingSince := d.alarm.FailingSince(d.alarm.At)
+	if hasTurns, _ := versionAt(st, group, key); !hasTurns {
 		return d.sendPlain(ctx, durablekeys.Delivery{
 			Group: group, Key: key, Alarm: d.alarm.ID, IsBound: d.ticket.IsBound, Owner: d.ticket.Owner, FailingSince: failingSince, IsLast: isLast,
 		})
@@ -121,21 +118,6 @@ func (d *alarmDelivery) turnID() string {
 		return d.alarm.TurnID
 	}
 	return derivedID(d.job.Group, d.job.Key, d.ticket.Kind, strconv.FormatUint(d.alarm.ID, 10), strconv.FormatInt(d.alarm.At.UnixMilli(), 10))
-}
-
-// expectsTurns reports whether the instance that gets a key's next request has turns, as far as a state shows.
-func expectsTurns(st *fsm.State, group, key string) bool {
-	shard, _ := entries.ShardOf(st, group, key)
-	if owner, exists := st.Instances.Get(cmp.Or(shard.Next, shard.Owner)); exists {
-		return owner.Turns
-	}
-
-	g, exists := st.Groups.Get(group)
-	if !exists {
-		return false
-	}
-	t, err := st.TemplateAt(g.Release().Template, g.Release().Version)
-	return err == nil && t.Turns
 }
 
 // sendPlain sends the alarm to an owner with the storage protocol. It gives up once the key has left that owner, and the owner
@@ -180,9 +162,8 @@ func (d *alarmDelivery) route() route {
 func (d *alarmDelivery) settle(ctx context.Context, status int, err error) scheduler.Result {
 	result, outcome := scheduler.Result{Delivered: 1}, entries.Outcome{ID: d.alarm.ID, Status: status}
 	if status/100 != 2 {
-		f := scheduler.NewFailure(status, err, scheduler.CrashOf(ctx, d.cfg.Cluster, err), d.alarm.Failures+1, d.alarm.At)
-		result = scheduler.Result{Failure: f}
-		outcome.RetryIn, outcome.Status, outcome.Crashed, outcome.HasResponse = f.RetryIn, f.Status, f.Crashed, f.HasResponse
+		f := failureOf(d.alarm.Tries, durablekeys.Outcome{Status: status, Err: err, Crashed: d.crashOf(ctx, err), Due: d.alarm.At})
+		result, outcome.Failure = scheduler.Result{Failure: f}, *f
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, alarmStepTimeout)

@@ -3,7 +3,6 @@ package turns
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -96,9 +95,9 @@ func (r *Runner) sendToGroup(ctx context.Context, d delivery) entries.BatchOutco
 	o := entries.BatchOutcome{IsReleased: err == nil}
 	switch {
 	case len(d.Messages) > 0:
-		o.Failure = scheduler.NewFailure(0, errNotAllowed(d.group, d.ToGroup), 0, d.Failures+1, d.Messages[0].Due)
+		o.Failure = failureOf(d.Tries, durablekeys.Outcome{Err: errNotAllowed(d.group, d.ToGroup), Due: d.Messages[0].Due})
 	case err != nil:
-		o.Failure = scheduler.NewFailure(0, err, 0, d.Failures+1, d.since)
+		o.Failure = failureOf(d.Tries, durablekeys.Outcome{Err: err, Due: d.since})
 	}
 	return o
 }
@@ -131,21 +130,8 @@ func (d *delivery) refusal(st *fsm.State) error {
 		return errNotAllowed(d.origin.group, d.group)
 	case !scheduler.IsDeliverable(st, d.group):
 		return fsm.Errorf(durablekeys.Paused, "", "", "the group is paused")
-	case !slices.Contains(handlesAt(st, d.group, d.To), fsm.HandlesGroups):
+	case !Handles(st, d.group, d.To, fsm.HandlesGroups):
 		return fsm.Errorf(durablekeys.Unhandled, "", "", "group %s has a version without --handles %s", d.group, fsm.HandlesGroups)
-	}
-	return nil
-}
-
-// handlesAt returns what the version handles that would get a key's next turn. The group must exist.
-func handlesAt(st *fsm.State, group, key string) []string {
-	if owner := entries.OwnerOf(st, group, key); owner != nil && !owner.State.Terminal() {
-		return strings.Fields(owner.Handles)
-	}
-
-	g, _ := st.Groups.Get(group)
-	if t, err := st.TemplateAt(g.Template, g.Version); err == nil {
-		return t.Handles
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ func (r *Runner) Kinds() []scheduler.Kind {
 		{Name: durablekeys.KindAlarm, First: entries.FirstAlarm, Deliver: r.deliverAlarm},
 		{Name: durablekeys.KindMessage, First: entries.FirstPair, Deliver: r.deliverMessages},
 		{Name: durablekeys.KindTask, First: entries.FirstTask, IsTask: true, Deliver: r.deliverTask},
-		{Name: durablekeys.KindResult, First: entries.FirstResult, Deliver: r.deliverResult},
-		{Name: durablekeys.KindClose, First: entries.FirstClosing, Deliver: r.deliverClosing},
+		{Name: durablekeys.KindResult, First: entries.FirstResult, Deliver: r.deliverStored(results)},
+		{Name: durablekeys.KindClose, First: entries.FirstClosing, Deliver: r.deliverStored(closings)},
 	}
 }

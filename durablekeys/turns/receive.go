@@ -38,7 +38,7 @@ func (r *Runner) receive(ctx context.Context, d *delivery) answer {
 	if err != nil {
 		err = interrupted(ctx, err)
 	}
-	return answer{isReleased: true, delivered: delivered, err: err, crashed: scheduler.CrashOf(ctx, r.cfg.Cluster, err)}
+	return answer{isReleased: true, delivered: delivered, err: err, crashed: r.crashOf(ctx, err)}
 }
 
 // work returns the delivery as it waits in the queue of its receiver. A retry does not pass the work that came before it.
@@ -66,9 +66,7 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 	}
 	defer func() { t.ticket.Leave(fsm.KindOf(err) == durablekeys.TimedOut) }()
 
-	if d.Failures > 0 {
-		t.failingSince = d.Messages[0].Due
-	}
+	t.failingSince = d.FailingSince(d.Messages[0].Due)
 	t.origin.From = d.From
 	if d.origin != nil {
 		t.origin.FromGroup = d.origin.group

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -122,16 +123,20 @@ type taskReport struct {
 }
 
 func (t *taskReport) encode() []byte {
-	b := appendTexts([]byte{callsReport}, t.group, t.Key, t.ID, t.Run.Process.Node, t.Run.Process.ID, t.Result, t.Error, t.Failure)
-	return appendNumbers(b, t.keyspace, t.Run.Number, uint64(t.RetryIn), numberOf(t.IsAttempt), numberOf(t.HasTimedOut))
+	b := appendTexts([]byte{callsReport}, t.group, t.Key, t.ID, t.Run.Process.Node, t.Run.Process.ID, t.Result, t.Error, t.Failure.Error)
+	f := &t.Failure
+	return appendNumbers(b, t.keyspace, t.Run.Number, uint64(f.RetryIn), numberOf(f.IsAttempt), numberOf(f.Status == durablekeys.StatusTimedOut))
 }
 
 func readTaskReport(in *replica.Reader) *taskReport {
 	t := &taskReport{group: readText(in)}
 	t.Key, t.ID, t.Run.Process = readText(in), readText(in), entries.Process{Node: readText(in), ID: readText(in)}
-	t.Result, t.Error, t.Failure = readText(in), readText(in), readText(in)
-	t.keyspace, t.Run.Number, t.RetryIn = in.Uint(), in.Uint(), time.Duration(in.Uint())
-	t.IsAttempt, t.HasTimedOut = in.Uint() != 0, in.Uint() != 0
+	t.Result, t.Error, t.Failure.Error = readText(in), readText(in), readText(in)
+	t.keyspace, t.Run.Number, t.Failure.RetryIn = in.Uint(), in.Uint(), time.Duration(in.Uint())
+	t.Failure.IsAttempt = in.Uint() != 0
+	if hasTimedOut := in.Uint() != 0; hasTimedOut {
+		t.Failure.Status = durablekeys.StatusTimedOut
+	}
 	return t
 }
 
@@ -155,5 +160,5 @@ func (r *Runner) settleTask(ctx context.Context, t *taskReport) answer {
 	settle := func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		return t.Settle(shard, &t.TaskOutcome, r.cfg.process, now)
 	}
-	return answer{err: r.commitStep(ctx, &Step{Group: t.group, Key: t.Key, Keyspace: t.keyspace, IsFollowed: t.Failure == "", Run: settle})}
+	return answer{err: r.commitStep(ctx, &Step{Group: t.group, Key: t.Key, Keyspace: t.keyspace, IsFollowed: t.Failure.Error == "", Run: settle})}
 }

@@ -26,7 +26,11 @@ func (r *Runner) deliverMessages(ctx context.Context, job scheduler.Job) schedul
 	case len(batch.Messages) > 0 && o.Delivered == 0 && o.Failure == nil: // the receiver is busy, and the pair keeps its position
 		return scheduler.Result{IsUnfinished: true}
 	}
-	return scheduler.Result{Delivered: o.Delivered, Failure: o.Failure, Err: r.settle(ctx, step, batch, o)}
+
+	step.Run = func(shard entries.Shard, now time.Time) (entries.Result, error) {
+		return entries.SettleBatch(shard, batch, o, now)
+	}
+	return scheduler.Result{Delivered: o.Delivered, Failure: o.Failure, Err: r.write(ctx, &step)}
 }
 
 // collect returns a pair's next batch once it is committed, and this node is known to lead its shard. An old leader could
@@ -54,7 +58,7 @@ func (r *Runner) sendUnlessParked(ctx context.Context, d delivery) (o entries.Ba
 		return r.send(ctx, &d)
 	}
 
-	o.Failure = scheduler.NewFailure(durablekeys.StatusParked, nil, 0, d.Failures+1, d.Messages[0].Due)
+	o.Failure = failureOf(d.Tries, durablekeys.Outcome{Status: durablekeys.StatusParked, Due: d.Messages[0].Due})
 	if len(d.Release) > 0 {
 		d.Batch = &entries.Batch{From: d.From, To: d.To, Release: d.Release, StartBy: d.StartBy, Failures: d.Failures}
 		o.IsReleased = r.send(ctx, &d).IsReleased
@@ -82,14 +86,14 @@ func (r *Runner) send(ctx context.Context, d *delivery) entries.BatchOutcome {
 		return o
 	}
 
-	count, due := d.Failures+1, d.since
+	earlier, due := d.Tries, d.since
 	if o.Delivered > 0 {
-		count = 1
+		earlier = durablekeys.Tries{}
 	}
 	if o.Delivered < len(d.Messages) {
 		due = d.Messages[o.Delivered].Due
 	}
-	o.Failure = scheduler.NewFailure(0, a.err, a.crashed, count, due)
+	o.Failure = failureOf(earlier, durablekeys.Outcome{Err: a.err, Crashed: a.crashed, Due: due})
 	return o
 }
 
@@ -100,16 +104,4 @@ func turnTimeout(st *fsm.State, group string) time.Duration {
 		return StoreTimeout
 	}
 	return ownerWait(st, group) + durablekeys.AlarmTimeout(service) + StoreTimeout
-}
-
-// settle does not wait for the commit: the pair's next collect does, and the next leader finds the pair itself.
-func (r *Runner) settle(ctx context.Context, step Step, batch *entries.Batch, o entries.BatchOutcome) error {
-	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
-	defer cancel()
-
-	step.Run = func(shard entries.Shard, now time.Time) (entries.Result, error) {
-		return entries.SettleBatch(shard, batch, o, now)
-	}
-	_, err := r.cfg.Store.Apply(ctx, &step)
-	return err
 }

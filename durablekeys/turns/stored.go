@@ -2,6 +2,7 @@ package turns
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,19 +18,25 @@ import (
 // versionCheck is how long work waits for a version that handles it, before it is tried again.
 const versionCheck = 5 * time.Second
 
-// Handles reports whether the instance that gets a key's next request handles something, as far as a state shows.
+// Handles reports whether the version that gets a key's next request handles something, as far as a state shows.
 func Handles(st *fsm.State, group, key, work string) bool {
+	_, handles := versionAt(st, group, key)
+	return slices.Contains(handles, work)
+}
+
+// versionAt describes the instance that gets a key's next request, or else the version that its group launches.
+func versionAt(st *fsm.State, group, key string) (hasTurns bool, handles []string) {
 	shard, _ := entries.ShardOf(st, group, key)
 	if owner, exists := st.Instances.Get(scheduler.NextOwner(st, group, shard)); exists {
-		return slices.Contains(strings.Fields(owner.Handles), work)
+		return owner.Turns, strings.Fields(owner.Handles)
 	}
 
-	g, exists := st.Groups.Get(group)
-	if !exists {
-		return false
+	if g, exists := st.Groups.Get(group); exists {
+		if t, err := st.TemplateAt(g.Template, g.Version); err == nil {
+			return t.Turns, t.Handles
+		}
 	}
-	t, err := st.TemplateAt(g.Release().Template, g.Release().Version)
-	return err == nil && slices.Contains(t.Handles, work)
+	return false, nil
 }
 
 // isUnhandled reports whether a delivery was not sent, because its owner's version does not handle it.
@@ -37,16 +44,25 @@ func isUnhandled(err error) bool {
 	return fsm.KindOf(err) == durablekeys.Unhandled || fsm.KindOf(err) == durablekeys.NoTurns
 }
 
+// unhandled returns the failure of a job whose owner's version lacks something.
+func unhandled(job scheduler.Job, needs string) *durablekeys.Failure {
+	f := &durablekeys.Failure{Status: durablekeys.StatusNoTasks, Error: "the version does not handle " + needs, RetryIn: versionCheck, Due: job.At}
+	if needs == fsm.HandlesListeners {
+		f.Status = durablekeys.StatusNoListeners
+	}
+	return f
+}
+
 // stepOf returns a step on a job's key.
 func stepOf(job scheduler.Job, run func(entries.Shard, time.Time) (entries.Result, error)) *Step {
 	return &Step{Group: job.Group, Key: job.Key, Keyspace: job.Shard.Keyspace, Run: run}
 }
 
-// write applies a step on a job's key, and does not wait for its commit: the next leader finds the work itself.
-func (r *Runner) write(ctx context.Context, job scheduler.Job, run func(entries.Shard, time.Time) (entries.Result, error)) error {
+// write applies a step, and does not wait for its commit: the next leader finds the work itself.
+func (r *Runner) write(ctx context.Context, step *Step) error {
 	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
-	_, err := r.cfg.Store.Apply(ctx, stepOf(job, run))
+	_, err := r.cfg.Store.Apply(ctx, step)
 	return err
 }
 
@@ -58,30 +74,69 @@ func (r *Runner) scheduledTurn(job scheduler.Job, ticket *scheduler.Ticket, need
 	}
 }
 
-// tries is what a record knows of its deliveries.
-type tries struct {
-	since    time.Time
-	failures int
-	crashes  durablekeys.Crashes
+// storedWork is a kind of work that is one record.
+type storedWork struct {
+	// needs is what the owner's version must handle.
+	needs string
+	// read gives a turn its cause, unless the record is gone or not due. The turn's ID is the same in each run.
+	read func(t *storedTurn, job scheduler.Job, shard entries.Shard, now time.Time) (entries.Result, error)
+	// fail moves the record to its next try.
+	fail func(job scheduler.Job, f *durablekeys.Failure, shard entries.Shard, now time.Time) (entries.Result, error)
 }
 
-// runStored runs the turn of a record, unless that is parked. The caller stores a failure, and checks the error with isUnhandled.
-func (r *Runner) runStored(ctx context.Context, t *turn, earlier tries) scheduler.Result {
-	fail := func(status int, err error) scheduler.Result {
-		return scheduler.Result{Failure: scheduler.NewFailure(status, err, scheduler.CrashOf(ctx, r.cfg.Cluster, err), earlier.failures+1, earlier.since)}
+// storedTurn is the turn of a record, with the record's tries, and the time at which it was first due.
+type storedTurn struct {
+	*turn
+	tries durablekeys.Tries
+	since time.Time
+}
+
+// deliverStored returns the [scheduler.Kind].Deliver of such work.
+func (r *Runner) deliverStored(w storedWork) func(context.Context, scheduler.Job) scheduler.Result {
+	return func(ctx context.Context, job scheduler.Job) scheduler.Result {
+		result := r.runStored(ctx, job, w)
+		if f := result.Failure; f != nil {
+			result.Err = r.write(ctx, stepOf(job, func(shard entries.Shard, now time.Time) (entries.Result, error) { return w.fail(job, f, shard, now) }))
+		}
+		return result
 	}
-	if earlier.crashes.Parks(entries.ReleaseOf(r.cfg.Cluster.State(), t.group, t.Key)) {
-		return fail(durablekeys.StatusParked, nil)
-	}
-	if earlier.failures > 0 {
-		t.failingSince = earlier.since
+}
+
+// runStored runs the turn of a record, unless that is parked. The record need not be committed yet, because the turn's own
+// commit rests on it.
+func (r *Runner) runStored(ctx context.Context, job scheduler.Job, w storedWork) scheduler.Result {
+	if !Handles(r.cfg.Cluster.State(), job.Group, job.Key, w.needs) {
+		return scheduler.Result{Failure: unhandled(job, w.needs)}
 	}
 
-	switch err := r.finish(ctx, t, t.run(ctx)); {
+	ticket, err := r.cfg.Queue.Enter(ctx, job.Work(), math.MaxInt64)
+	if err != nil {
+		return scheduler.Result{Err: err}
+	}
+	defer ticket.Leave(false)
+
+	t := &storedTurn{turn: r.scheduledTurn(job, ticket, w.needs)}
+	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+		t.Cause = nil // the step may run again
+		return w.read(t, job, shard, now)
+	})
+	if t.Cause == nil || err != nil {
+		return scheduler.Result{Err: err}
+	}
+
+	fail := func(status int, err error) scheduler.Result {
+		return scheduler.Result{Failure: failureOf(t.tries, durablekeys.Outcome{Status: status, Err: err, Crashed: r.crashOf(ctx, err), Due: t.since})}
+	}
+	if t.tries.Crashes.Parks(entries.ReleaseOf(r.cfg.Cluster.State(), t.group, t.Key)) {
+		return fail(durablekeys.StatusParked, nil)
+	}
+
+	t.failingSince = t.tries.FailingSince(t.since)
+	switch err := r.finish(ctx, t.turn, t.run(ctx)); {
 	case ctx.Err() != nil: // the node stops, which is no failure of the program
 		return scheduler.Result{Err: ctx.Err()}
 	case isUnhandled(err):
-		return scheduler.Result{Err: err}
+		return scheduler.Result{Failure: unhandled(job, w.needs)}
 	case isRefusal(err):
 		return scheduler.Result{IsUnfinished: true}
 	case err != nil:

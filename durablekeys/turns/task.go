@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// taskJob is one job of a task or of a result.
+// taskJob is one job of a task.
 type taskJob struct {
 	*Runner
 	job scheduler.Job
@@ -23,19 +23,19 @@ type taskJob struct {
 	execution execution
 }
 
-func (r *Runner) newTaskJob(job scheduler.Job) *taskJob {
-	return &taskJob{Runner: r, job: job, ref: entries.TaskRef{Key: job.Key, ID: job.Suffix, Run: job.Run}}
+func taskRefOf(job scheduler.Job) entries.TaskRef {
+	return entries.TaskRef{Key: job.Key, ID: job.Suffix, Run: job.Run}
 }
 
 func (j *taskJob) name() taskName { return taskName{j.job.Shard.Keyspace, j.ref.ID} }
 
 // deliverTask runs a task once, unless another process does. The run needs neither its key nor the lead, and so outlasts both.
 func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.Result {
-	j := r.newTaskJob(job)
+	j := &taskJob{Runner: r, job: job, ref: taskRefOf(job)}
 	switch {
 	case r.isRunningElsewhere(ctx, j.name(), job.Run.Process):
-		return scheduler.Result{Err: j.postpone(ctx, askEvery)}
-	case !j.expectsTasks():
+		return scheduler.Result{Err: j.postpone(ctx, &durablekeys.Failure{Status: durablekeys.StatusPaused, RetryIn: askEvery})}
+	case !Handles(r.cfg.Cluster.State(), job.Group, job.Key, fsm.HandlesTasks):
 		return j.awaitVersion(ctx)
 	}
 
@@ -67,20 +67,14 @@ func (r *Runner) commitStep(ctx context.Context, step *Step) error {
 	return pending.Wait(ctx)
 }
 
-func (j *taskJob) postpone(ctx context.Context, delay time.Duration) error {
-	return j.write(ctx, j.job, func(shard entries.Shard, now time.Time) (entries.Result, error) {
-		return j.ref.Postpone(shard, delay, now)
-	})
-}
-
-func (j *taskJob) expectsTasks() bool {
-	return Handles(j.cfg.Cluster.State(), j.job.Group, j.job.Key, fsm.HandlesTasks)
+func (j *taskJob) postpone(ctx context.Context, f *durablekeys.Failure) error {
+	return j.write(ctx, stepOf(j.job, func(shard entries.Shard, now time.Time) (entries.Result, error) { return j.ref.Fail(shard, f, now) }))
 }
 
 // awaitVersion puts off work that the owner's version does not know. It uses up nothing, and wakes no instance.
 func (j *taskJob) awaitVersion(ctx context.Context) scheduler.Result {
-	f := &durablekeys.Failure{Status: durablekeys.StatusNoTasks, Error: "the version does not handle tasks", RetryIn: versionCheck, Due: j.job.At}
-	return scheduler.Result{Failure: f, Err: j.postpone(ctx, f.RetryIn)}
+	f := unhandled(j.job, fsm.HandlesTasks)
+	return scheduler.Result{Failure: f, Err: j.postpone(ctx, f)}
 }
 
 // begin returns the task once its record is committed, names this process, and this node is known to lead its shard.
@@ -112,18 +106,15 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 	report.Run = task.Run
 	report.Result, report.Error = string(reply.Result), reply.Error
 	if err != nil || reply.Status/100 != 2 {
-		f := scheduler.NewFailure(reply.Status, err, scheduler.CrashOf(ctx, j.cfg.Cluster, err), task.Failures+1, task.Since)
+		o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, err), Due: task.Since, Attempts: task.Attempts}
+		isLast := task.Used+1 >= task.Attempts
+		o.IsExcused = !isAttempt(j.cfg.Cluster.State(), err) || (isLast && wasOnTrial)
+
+		f := failureOf(task.Tries, o)
 		if f.Status == durablekeys.StatusTimedOut {
 			f.Error = "no reply within the task's timeout of " + task.Timeout.String()
 		}
-
-		isLast := task.Used+1 >= task.Attempts
-		report.Failure, report.RetryIn, report.HasTimedOut = f.Error, f.RetryIn, f.Status == durablekeys.StatusTimedOut
-		report.IsAttempt = isAttempt(j.cfg.Cluster.State(), err) && !(isLast && wasOnTrial)
-		if isLast && report.IsAttempt {
-			f.RetryIn = 0
-		}
-		result = scheduler.Result{Failure: f}
+		result, report.Failure = scheduler.Result{Failure: f}, *f
 	}
 
 	j.observeTask(task, reply, err)
@@ -135,9 +126,7 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *scheduler.Ticket) (*turnjson.Reply, error) {
 	group, key := j.job.Group, j.job.Key
 	d := &durablekeys.Delivery{Group: group, Key: key, IsBound: ticket.IsBound, Owner: ticket.Owner, TaskTimeout: task.Timeout, IsLast: true}
-	if task.Failures > 0 {
-		d.FailingSince = task.Since
-	}
+	d.FailingSince = task.FailingSince(task.Since)
 
 	var reply *turnjson.Reply
 	accept := func(text []byte) (status int, err error) {
