@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -74,6 +75,8 @@ type Due struct {
 	HasTimedOut, IsSuspect bool
 	// Run is that of a task or a result.
 	Run Run
+	// HasOtherTasks says of a task that its key has further tasks or results.
+	HasOtherTasks bool
 }
 
 // with returns the work with what its tries mean for the queue.
@@ -87,6 +90,8 @@ type Searchable interface {
 	Get(name string) (value string, exists bool)
 	// ScanNames yields the names of the entries from one on, with those that are deleted.
 	ScanNames(from string, yield func(name string, isDeleted bool) bool)
+	// Scan yields the entries that have a prefix, from a name on, in order.
+	Scan(from, prefix string, yield func(name, value string) bool)
 }
 
 // maxExamined bounds how long one search holds a shard's lock. Delivered and moved work leaves deletions behind.
@@ -118,10 +123,41 @@ func FindDue(shard Searchable, from Position, now time.Time, limit int) (due []D
 	return due, next
 }
 
+// FindTasks is [FindDue] for the tasks of one key. If the index has only other keys' tasks at the position, the key's records
+// say where to go on. So its cost is bounded by the limit on a key's tasks, however long the index is.
+func FindTasks(shard Searchable, owner string, from Position, now time.Time, limit int) (due []Due, next Position) {
+	due, next = FindDue(shard, from, now, limit)
+	due = slices.DeleteFunc(due, func(d Due) bool { return d.Key != owner })
+	if len(due) > 0 || next == "" {
+		return due, next
+	}
+	return nil, firstTaskFrom(shard, &key{name: HeadName(owner)}, next)
+}
+
+// firstTaskFrom returns the first position of a key's tasks that is not before another; "" for none.
+func firstTaskFrom(shard Searchable, k *key, from Position) (first Position) {
+	prefix := k.taskName("")
+	shard.Scan(prefix, prefix, func(name, stored string) bool {
+		t, err := k.parseTask(name[len(prefix):], stored)
+		isAhead := err == nil && !t.IsEnded && t.stored >= from
+		if isAhead && (first == "" || t.stored < first) {
+			first = t.stored
+		}
+		return true
+	})
+	return first
+}
+
 func describe(shard Searchable, d Due) Due {
+	k := &key{name: HeadName(d.Key)}
+	if d.Position.Index() == FirstTask.Index() {
+		stored, _ := shard.Get(k.taskCountName())
+		d.HasOtherTasks = parseTaskCount(stored).count > 1
+	}
+
 	for _, kind := range storedKinds {
 		if kind.first.Index() == d.Position.Index() {
-			return kind.describe(shard, &key{name: HeadName(d.Key)}, d)
+			return kind.describe(shard, k, d)
 		}
 	}
 	return d

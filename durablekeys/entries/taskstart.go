@@ -24,6 +24,10 @@ func (k *key) taskCountName() string { return taskCountKind + tagOf(k.name) }
 
 func (k *key) loadTaskCount() taskCount {
 	stored, _ := k.shard.Get(k.taskCountName())
+	return parseTaskCount(stored)
+}
+
+func parseTaskCount(stored string) taskCount {
 	in := replica.Reader{B: []byte(stored)}
 	return taskCount{count: int(in.Uint()), bytes: int(in.Uint())}
 }

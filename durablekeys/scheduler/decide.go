@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// lateOpening is after how long a waiting opening shows that its key is overloaded.
+const lateOpening = time.Second
+
 // Work is a request, or the delivery of scheduled work, in the queue of its key.
 type Work struct {
 	Group, Key string
@@ -12,6 +15,8 @@ type Work struct {
 	Task string
 	// ID names a request for [Queue.Withdraw].
 	ID uint64
+	// IsOpening says that the request opens a listener. Openings have no order that a client could rely on.
+	IsOpening bool
 	// Kind is the name of a [Kind], or "" for a client's request. Only the former needs a slot, and has the fields after Due.
 	Kind string
 	// Due is its position in the key's queue: when a request arrived, or from when other work could have run. So work that
@@ -35,6 +40,8 @@ type keyQueue struct {
 	credit time.Duration
 	// queueingSince is from when requests have been waiting without a break.
 	queueingSince time.Time
+	// hasOpened says that the last request to get the key was an opening.
+	hasOpened bool
 }
 
 // slots are those that an owner has for the scheduled work of this node.
@@ -48,31 +55,58 @@ type slots struct {
 	// waiting is in the order of Since. passed is the first of those that a later request has passed; nil for none.
 	waiting []*Ticket
 	passed  *Ticket
+	// rotation is empty unless the slots are those for tasks.
+	rotation rotation
 }
 
 // decide returns the work that takes a key next; nil for none. It changes nothing.
-func decide(k *keyQueue) *Ticket {
-	var request, scheduled *Ticket
-	if len(k.requests) > 0 {
-		request = k.requests[0]
+func decide(k *keyQueue, now time.Time) *Ticket {
+	if k.running != nil {
+		return nil
 	}
+
+	request := nextRequest(k, now)
+	var scheduled *Ticket
 	if n := slices.IndexFunc(k.scheduled, func(t *Ticket) bool { return t.slots.admits(t) }); n >= 0 {
 		scheduled = k.scheduled[n]
 	}
 
 	switch {
-	case k.running != nil:
-		return nil
 	case scheduled == nil: // requests pass work that only lacks a slot
 		return request
 	case request == nil:
 		return scheduled
 	case k.credit < 0: // a backlog of messages is older than any request, and would lock clients out
 		return request
-	case request.Due.Before(scheduled.Due):
+	case k.requests[0].Due.Before(scheduled.Due):
 		return request
 	}
 	return scheduled
+}
+
+// nextRequest returns the request that goes first; nil for none. That is the oldest, unless it is a late opening, whose client
+// may leave before the response. The newest opening then takes its place, and alternates with the oldest other request.
+func nextRequest(k *keyQueue, now time.Time) *Ticket {
+	if len(k.requests) == 0 {
+		return nil
+	}
+
+	oldest := k.requests[0]
+	isLateOpening := oldest.IsOpening && oldest.waitedUntil(now) > lateOpening
+	if !isLateOpening {
+		return oldest
+	}
+
+	other := slices.IndexFunc(k.requests, func(t *Ticket) bool { return !t.IsOpening })
+	if k.hasOpened && other >= 0 {
+		return k.requests[other]
+	}
+	for _, t := range slices.Backward(k.requests) {
+		if t.IsOpening {
+			return t
+		}
+	}
+	return oldest
 }
 
 // admits reports whether work gets a slot now.

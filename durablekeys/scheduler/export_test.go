@@ -38,7 +38,7 @@ func (s Situation) Decide() string {
 		k.requests = []*Ticket{{Work: *s.Request}}
 	}
 
-	switch decide(k) {
+	switch decide(k, time.Time{}) {
 	case nil:
 		return ""
 	case k.scheduled[0]:
@@ -49,7 +49,9 @@ func (s Situation) Decide() string {
 
 // SetSlots gives all keys of a group one owner, for as long as the cluster's state stays.
 func (q *Queue) SetSlots(group string, limit int) {
-	q.shares.Store(group, &shares{state: q.cluster.State(), shardMap: &fsm.Keyspace{}, byOwner: map[string]int{"": limit}})
+	s := &shares{state: q.cluster.State(), shardMap: &fsm.Keyspace{}, byOwner: map[string]int{"": limit}}
+	s.ofTasks = s
+	q.shares.Store(group, s)
 }
 
 // Add queues work without waiting.
@@ -59,25 +61,40 @@ func (q *Queue) Add(w Work) *Ticket {
 	return t
 }
 
+// IsRunning reports whether the work has its key.
+func (t *Ticket) IsRunning() bool { return t.key != nil && t.key.running == t }
+
 // Check returns how many keys and owners the queue has, and an error if a limit is exceeded or work waits without a reason.
 func (q *Queue) Check() (size int, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	running := 0
+	running := map[*slots]int{}
 	for id, k := range q.keys {
-		if next := decide(k); next != nil {
+		if next := decide(k, time.Now()); next != nil {
 			return 0, fmt.Errorf("key %s is free, and %+v could run", id.key, next.Work)
 		}
 		if k.running != nil && k.running.slots != nil {
-			running++
+			running[k.running.slots]++
 		}
 	}
 
 	for _, s := range q.owners {
 		waitsForKey := slices.ContainsFunc(s.waiting, func(t *Ticket) bool { return t.key.running != nil })
-		if s.used > s.limit || s.used < running || s.suspects > 1 || (s.used == 0 && !waitsForKey) {
-			return 0, fmt.Errorf("%d run, with the slots %+v", running, s)
+		if s.used > s.limit || s.used < running[s] || s.suspects > 1 || (s.used == 0 && !waitsForKey) {
+			return 0, fmt.Errorf("%d run, with the slots %+v", running[s], s)
+		}
+
+		tickets, held := 0, 0
+		for key, p := range s.rotation.places {
+			if p.tickets+p.slots == 0 {
+				return 0, fmt.Errorf("the idle key %s has a place", key)
+			}
+			tickets += p.tickets
+			held += p.slots
+		}
+		if s.owner.isForTasks && (tickets != len(s.waiting)+running[s] || held != s.used) {
+			return 0, fmt.Errorf("the rotation counts %d tasks and %d slots of %+v", tickets, held, s)
 		}
 	}
 	return len(q.keys) + len(q.owners), nil

@@ -17,6 +17,12 @@ type lane struct {
 	hasTimedOut bool
 }
 
+// isOfKeysTasks reports whether the lane has the tasks of one key.
+func (l lane) isOfKeysTasks() bool { return l.isTask && l.sender != "" }
+
+// ofOwner returns the lane of which this one is a part.
+func (l lane) ofOwner() lane { return lane{owner: l.owner, isTask: l.isTask} }
+
 // lanesOf returns the lanes of a job.
 func lanesOf(job Job, s *shares) []lane {
 	if job.Kind.IsInternal {
@@ -41,6 +47,10 @@ func lanesOf(job Job, s *shares) []lane {
 func (g *group) isFull(l lane) bool {
 	jobs, part := g.jobsByLane[l], g.shares.choose(l.isTask).concurrency+spareJobs
 	switch {
+	case l.isOfKeysTasks(): // half of the owner's lane is only for keys without a job, so that they get into the rotation
+		return jobs >= part || (jobs > 0 && g.jobsByLane[l.ofOwner()] >= 2*part)
+	case l.isTask && l.hasTimedOut: // which must leave a part of that half too
+		return jobs >= 3*part
 	case l.kind != nil, l.to != "":
 		return jobs >= maxJobsForKey
 	case l.sender != "", l.hasTimedOut:
@@ -67,19 +77,26 @@ func (g *group) postpone(l lane, b bookmark) {
 	g.postponed[l].add(b)
 }
 
-// resumeLanes removes and returns the first bookmark of each lane that is no longer full.
+// resumeLanes removes and returns the first bookmark of each lane that may go on.
 func (g *group) resumeLanes() (searches []search) {
-	for l, all := range g.postponed {
-		if g.isFull(l) {
-			continue
+	for l := range g.postponed {
+		if !l.isTask && !g.isFull(l) {
+			searches = append(searches, g.resumeLane(l))
 		}
-
-		b, _ := all.first(func(bookmark) bool { return true })
-		delete(all, b.index())
-		if len(all) == 0 {
-			delete(g.postponed, l)
-		}
-		searches = append(searches, search{bookmark: b, lane: &l})
+	}
+	for _, next := range g.nextTaskLanes() {
+		searches = append(searches, g.resumeLane(next.lane))
 	}
 	return searches
+}
+
+func (g *group) resumeLane(l lane) search {
+	all := g.postponed[l]
+	b, _ := all.first(func(bookmark) bool { return true })
+	delete(all, b.index())
+	if len(all) == 0 {
+		delete(g.postponed, l)
+		delete(g.servedAt, l)
+	}
+	return search{bookmark: b, lane: &l}
 }

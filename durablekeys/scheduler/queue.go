@@ -52,6 +52,7 @@ type Ticket struct {
 	queue *Queue
 	key   *keyQueue
 	slots *slots // nil for a request
+	place *place // nil unless it is a task
 	// began is when the work got its key, and granted is closed then. It is nil for work that has not waited.
 	began   time.Time
 	granted chan struct{}
@@ -181,6 +182,7 @@ func (q *Queue) followOwner(t *Ticket) {
 	}
 	old := t.slots
 	old.stopWaiting(t)
+	old.rotation.leave(t)
 	q.joinOwner(t, s)
 	q.advanceOwner(old)
 	q.advanceOwner(t.slots)
@@ -197,6 +199,7 @@ func (q *Queue) joinOwner(t *Ticket, s *shares) {
 
 	t.slots.limit, t.slots.concurrency = s.of(t.Owner), s.concurrency
 	t.slots.waiting = insert(t.slots.waiting, t, func(t *Ticket) time.Time { return t.Since })
+	t.slots.rotation.join(t)
 }
 
 // advanceKey gives a free key to its next work. That may end the reason to keep a slot, which other keys' work then gets.
@@ -211,25 +214,54 @@ func (q *Queue) advanceKey(k *keyQueue) {
 
 // advance grants the key, and a slot, as [decide] says.
 func (k *keyQueue) advance() {
-	t := decide(k)
+	now := time.Now()
+	t := decide(k, now)
 	if t == nil {
 		return
 	}
 
 	t.stopWaiting()
-	k.running, t.began = t, time.Now()
+	k.running, t.began = t, now
 	if t.slots != nil {
 		t.slots.count(t, 1)
-	} else if len(k.scheduled) > 0 && k.scheduled[0].Due.Before(t.Due) {
-		k.scheduled[0].slots.notePassed(k.scheduled[0])
+	} else {
+		k.noteRequest(t)
 	}
 	if t.granted != nil {
 		close(t.granted)
 	}
 }
 
-// advanceOwner gives free slots to the work that has waited longest, and forgets an idle owner.
+// noteRequest records that a request has got the key, and which work it has passed.
+func (k *keyQueue) noteRequest(t *Ticket) {
+	k.hasOpened = t.IsOpening
+	if len(k.scheduled) > 0 && k.scheduled[0].Due.Before(t.Due) {
+		k.scheduled[0].slots.notePassed(k.scheduled[0])
+	}
+}
+
+// advanceOwner grants an owner's free slots, and forgets an idle owner.
 func (q *Queue) advanceOwner(s *slots) {
+	if s.owner.isForTasks {
+		s.grantInRotation()
+	} else {
+		s.grantByAge()
+	}
+
+	if s.used == 0 && len(s.waiting) == 0 {
+		delete(q.owners, s.owner)
+	}
+}
+
+// grantInRotation gives each free slot to a task of the key whose turn it is.
+func (s *slots) grantInRotation() {
+	for t := s.nextTask(); t != nil; t = s.nextTask() {
+		t.key.advance()
+	}
+}
+
+// grantByAge gives free slots to the work that has waited longest.
+func (s *slots) grantByAge() {
 	for n := 0; n < len(s.waiting) && s.used < max(s.limit, 2); {
 		before := len(s.waiting)
 		if t := s.waiting[n]; t.key.running == nil && s.admits(t) {
@@ -240,10 +272,6 @@ func (q *Queue) advanceOwner(s *slots) {
 		if len(s.waiting) < before { // a slot that was kept may be free now
 			n = 0
 		}
-	}
-
-	if s.used == 0 && len(s.waiting) == 0 {
-		delete(q.owners, s.owner)
 	}
 }
 
@@ -272,6 +300,7 @@ func (s *slots) notePassed(t *Ticket) {
 // count takes a slot for work, or with -1 frees it.
 func (s *slots) count(t *Ticket, n int) {
 	s.used += n
+	s.rotation.count(t, n)
 	if s.bySender[t.Sender] += n; s.bySender[t.Sender] == 0 {
 		delete(s.bySender, t.Sender)
 	}
@@ -307,6 +336,7 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 
 	t.key = nil
 	if t.slots != nil {
+		t.slots.rotation.leave(t)
 		q.advanceOwner(t.slots)
 	}
 	if q.advanceKey(k); k.running == nil && len(k.scheduled) == 0 {

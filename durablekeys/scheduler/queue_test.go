@@ -73,5 +73,13 @@ func randomWork(random *rand.Rand) scheduler.Work {
 		w.Due, w.Since = w.Due.Add(-time.Duration(random.IntN(3))*time.Second), w.Due
 		w.HasTimedOut, w.IsSuspect = random.IntN(8) == 0, random.IntN(8) == 0
 	}
+
+	switch isOther := random.IntN(3) == 0; {
+	case isOther && w.Kind == "":
+		w.IsOpening = true
+	case isOther:
+		w.Kind, w.Task = "task", fmt.Sprint(random.Uint64())
+		w.Sender = w.Task
+	}
 	return w
 }

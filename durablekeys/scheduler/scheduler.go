@@ -50,6 +50,8 @@ type group struct {
 	// jobsByLane counts them. postponed has the bookmarks of the work that has found a lane full.
 	jobsByLane map[lane]int
 	postponed  map[lane]bookmarks
+	// servedAt has, for the keys with postponed tasks, when their last jobs have ended.
+	servedAt map[lane]time.Time
 	// repeats are the searches for the work of jobs that have ended.
 	repeats []search
 	tallies map[*Kind]*tally
@@ -167,7 +169,7 @@ func (s *Scheduler) group(name string) *group {
 	if s.groups[name] == nil {
 		s.groups[name] = &group{
 			shares: s.cfg.Queue.sharesOf(name), jobs: map[jobID]*runningJob{}, tallies: map[*Kind]*tally{},
-			jobsByLane: map[lane]int{}, postponed: map[lane]bookmarks{},
+			jobsByLane: map[lane]int{}, postponed: map[lane]bookmarks{}, servedAt: map[lane]time.Time{},
 		}
 	}
 	return s.groups[name]
@@ -196,6 +198,7 @@ func (s *Scheduler) resume(name string) (searches []search, hasFullLanes bool) {
 			}
 		}
 		clear(g.postponed)
+		clear(g.servedAt)
 	}
 
 	searches = append(g.repeats, g.resumeLanes()...)
@@ -215,11 +218,7 @@ func (s *Scheduler) search(ctx context.Context, name string, from search) {
 		return
 	}
 
-	limit := searchLimit
-	if from.isRepeat {
-		limit = 1
-	}
-	found := s.cfg.Store.FindDue(from.shard, from.position, limit)
+	found := s.find(from)
 	now := s.cluster.Now()
 
 	s.mu.Lock()
@@ -227,7 +226,7 @@ func (s *Scheduler) search(ctx context.Context, name string, from search) {
 
 	g := s.group(name)
 	for _, due := range found.Due {
-		s.begin(ctx, g, Job{Due: due, Kind: kind, Group: name, Shard: from.shard, Epoch: found.Epoch})
+		s.begin(ctx, g, Job{Due: due, Kind: kind, Group: name, Shard: from.shard, Epoch: found.Epoch}, from.lane)
 	}
 
 	next := bookmark{from.shard, found.Next}
@@ -241,8 +240,20 @@ func (s *Scheduler) search(ctx context.Context, name string, from search) {
 	}
 }
 
-// begin runs a job, unless its work has one, or one of its lanes is full. The caller has the lock.
-func (s *Scheduler) begin(ctx context.Context, g *group, job Job) {
+// find makes a search in the store.
+func (s *Scheduler) find(from search) Found {
+	switch {
+	case from.isRepeat:
+		return s.cfg.Store.FindDue(from.shard, from.position, 1)
+	case from.lane != nil && from.lane.isOfKeysTasks():
+		return s.cfg.Store.FindTasks(from.shard, from.lane.sender, from.position, searchLimit)
+	}
+	return s.cfg.Store.FindDue(from.shard, from.position, searchLimit)
+}
+
+// begin runs a job, unless its work has one, or must wait in one of its lanes. from is the lane whose search has found it; nil
+// for none. The caller has the lock.
+func (s *Scheduler) begin(ctx context.Context, g *group, job Job, from *lane) {
 	at := bookmark{job.Shard, job.Position}
 	if running := g.jobs[job.id()]; running != nil {
 		running.foundAgain[job.Shard] = at
@@ -250,7 +261,8 @@ func (s *Scheduler) begin(ctx context.Context, g *group, job Job) {
 	}
 
 	lanes := lanesOf(job, g.shares)
-	if n := slices.IndexFunc(lanes, g.isFull); n >= 0 {
+	mustWait := func(l lane) bool { return g.isFull(l) || g.wouldPass(l, from) }
+	if n := slices.IndexFunc(lanes, mustWait); n >= 0 {
 		g.postpone(lanes[n], at)
 		return
 	}
@@ -258,6 +270,7 @@ func (s *Scheduler) begin(ctx context.Context, g *group, job Job) {
 	running := &runningJob{Job: job, lanes: lanes, foundAgain: map[replica.ID]bookmark{}}
 	g.jobs[job.id()] = running
 	g.countJob(lanes, 1)
+	g.noteBacklog(running, from)
 	s.wg.Go(func() { s.run(ctx, g, running) })
 }
 
@@ -288,6 +301,7 @@ func (s *Scheduler) run(ctx context.Context, g *group, job *runningJob) {
 
 	delete(g.jobs, job.id())
 	g.countJob(job.lanes, -1)
+	g.noteServed(job, s.cluster.Now())
 	if len(g.repeats)+len(g.postponed) > 0 {
 		s.agenda.Wake()
 	}

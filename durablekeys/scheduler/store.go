@@ -15,6 +15,8 @@ type Store interface {
 	// FindDue is [entries.FindDue] in a shard. It finds nothing in one that the store does not lead. It does not wait, so the
 	// work may not be committed.
 	FindDue(shard replica.ID, from entries.Position, limit int) Found
+	// FindTasks is FindDue for [entries.FindTasks].
+	FindTasks(shard replica.ID, key string, from entries.Position, limit int) Found
 	// CountPaused counts the paused keys in the shards that the store leads, by group.
 	CountPaused() map[string]int
 	// Ring begins the delivery of an alarm, which is zero if none is due. Settle records its outcome.

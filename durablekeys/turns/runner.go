@@ -140,7 +140,8 @@ func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 	t.arrived = time.Now()
 	if !t.onlyReads() {
 		now := r.cfg.Cluster.Now()
-		t.ticket, err = r.cfg.Queue.Enter(ctx, scheduler.Work{Group: q.group, Key: q.key, ID: q.ticket, Due: now}, q.startBy.Sub(now))
+		work := scheduler.Work{Group: q.group, Key: q.key, ID: q.ticket, IsOpening: t.Opens != "", Due: now}
+		t.ticket, err = r.cfg.Queue.Enter(ctx, work, q.startBy.Sub(now))
 	}
 	if err == nil {
 		err = t.run(ctx)

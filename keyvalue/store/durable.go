@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
@@ -87,7 +88,21 @@ func (d durableKeys) List(ctx context.Context, group, prefix, after string, limi
 func (d durableKeys) Agenda() *scheduler.Agenda { return d.store.hook.agenda }
 
 // FindDue implements [scheduler.Store].
-func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (found scheduler.Found) {
+func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) scheduler.Found {
+	return d.find(id, func(shard bookkeeping, now time.Time) ([]entries.Due, entries.Position) {
+		return entries.FindDue(shard, from, now, limit)
+	})
+}
+
+// FindTasks implements [scheduler.Store].
+func (d durableKeys) FindTasks(id replica.ID, key string, from entries.Position, limit int) scheduler.Found {
+	return d.find(id, func(shard bookkeeping, now time.Time) ([]entries.Due, entries.Position) {
+		return entries.FindTasks(shard, key, from, now, limit)
+	})
+}
+
+// find runs a search under the lock of a shard, if this store leads it.
+func (d durableKeys) find(id replica.ID, search func(bookkeeping, time.Time) ([]entries.Due, entries.Position)) (found scheduler.Found) {
 	e := d.store.engine.Load()
 	if e == nil {
 		return found
@@ -104,7 +119,7 @@ func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (f
 		return found
 	}
 
-	found.Due, found.Next = entries.FindDue(bookkeeping{s}, from, now, limit)
+	found.Due, found.Next = search(bookkeeping{s}, now)
 	found.Epoch = s.Row().Epoch
 	return found
 }
