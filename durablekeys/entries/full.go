@@ -93,3 +93,37 @@ func (t *Turn) keepsOnlyOutcome(b balance, sends bool) bool {
 	b.bytes -= task.outcomeSize()
 	return b.isEven() || (!sends && b.isAboutEven())
 }
+
+const (
+	// maxWaitingResults is how many bytes of results may wait in a shard of a full store, beside the largest one.
+	maxWaitingResults = 256 << 10
+	// resultOverhead is what each result counts beside its JSON. It also bounds how many entries a measurement visits.
+	resultOverhead = 256
+)
+
+// holdsTasksBack reports whether a shard begins no task. A full store accepts each result unchecked, so they could grow without
+// bound. But some must be allowed to wait: the store may refuse their turns until other tasks have freed memory. The largest
+// does not count, so that no single result stops a shard.
+func holdsTasksBack(shard Shard) (isHeld bool) {
+	if !shard.IsFull() {
+		return false
+	}
+
+	total, largest := 0, 0
+	shard.Scan(string(FirstResult), dueResultKind, func(position, _ string) bool {
+		size, _, _ := shard.Compare(resultNameAt(position), nil)
+		total += size + resultOverhead
+		largest = max(largest, size)
+		isHeld = total-largest > maxWaitingResults
+		return !isHeld
+	})
+	return isHeld
+}
+
+// resultNameAt returns the name of the entry with the JSON of the result at a position.
+func resultNameAt(position string) string {
+	owner, id, _ := splitName(position)
+	t := Task{k: &key{name: HeadName(owner)}}
+	t.ID = id
+	return t.resultName()
+}

@@ -35,15 +35,6 @@ func (t *Task) remove() {
 	}
 }
 
-// hasResults reports whether any key of a shard has a result that waits.
-func hasResults(shard Shard) (has bool) {
-	shard.Scan(string(FirstResult), dueResultKind, func(_, _ string) bool {
-		has = true
-		return false
-	})
-	return has
-}
-
 // ReadResult returns a result with its content, or nil if it is gone or not due. It writes nothing. The result is the [Cause] of its turn.
 func (r TaskRef) ReadResult(shard Shard, now time.Time) (*Task, Result, error) {
 	t, err := openTask(shard, r.Key, r.ID, now)

@@ -193,7 +193,7 @@ type TaskRef struct {
 }
 
 // Begin returns a task with its body for a run by a process, or nil if none may begin now. It writes only if the record names
-// another process, or the task must wait. In a full store, the waiting results must take effect first.
+// another process, or the task must wait. See [holdsTasksBack] for a full store.
 func (r TaskRef) Begin(shard Shard, by Process, now time.Time) (*Task, Result, error) {
 	t, err := openTask(shard, r.Key, r.ID, now)
 	switch {
@@ -204,7 +204,7 @@ func (r TaskRef) Begin(shard Shard, by Process, now time.Time) (*Task, Result, e
 		return nil, t.k.result, nil
 	case !t.isDue():
 		return nil, t.k.result, nil
-	case t.k.isPaused() || (shard.IsFull() && hasResults(shard)):
+	case t.k.isPaused() || holdsTasksBack(shard):
 		t.postpone(durablekeys.PauseCheck)
 		return nil, t.k.result, nil
 	}

@@ -328,29 +328,6 @@ func TestAKeyAtItsLimitReplacesAResultWithATask(t *testing.T) {
 	})
 }
 
-func TestAFullStoreBeginsNoTaskWhileAResultWaits(t *testing.T) {
-	tier.Require(t, tier.CI)
-	withWorld(t, func(t *testing.T, w *world) {
-		w.Reshard(data, fsm.Layout{Shards: 1})
-		pass(10 * time.Second)
-		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB, k.AlarmsPaused = 1, true })
-		w.post("a", start(100, `{"body": {"then": {"values": {"x": "`+strings.Repeat("x", 500)+`", "y": 1}, "send": [{"to": "b"}, {"to": "c"}]}}}`))
-		w.fillWith(func(string) string { return fmt.Sprintf(`{"values": {"filler": %q}}`, strings.Repeat("x", 100_000)) })
-		w.want(w.post("0", `{"values": {"filler": null}, "tasks": [{"body": "`+strings.Repeat("x", 200_000)+`"}]}`), string(fsm.OutOfMemory))
-
-		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
-		pass(time.Minute)
-		if runs := len(w.runsOf("a", durablekeys.KindTask)); runs == 0 || runs > durablekeys.DefaultTaskConcurrency {
-			t.Fatalf("%d tasks have run", runs)
-		}
-
-		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 0 })
-		pass(2 * time.Minute)
-		w.wantTaskRuns("a", 100)
-		w.wantNoTasks()
-	})
-}
-
 // No store has admitted a result, so turns that keep theirs must not pass a quota for ever.
 func TestAFullStoreKeepsResultsOnlyUpToItsSecondLimit(t *testing.T) {
 	tier.Require(t, tier.CI)
@@ -365,7 +342,7 @@ func TestAFullStoreKeepsResultsOnlyUpToItsSecondLimit(t *testing.T) {
 				}
 				w.fillWith(func(string) string { return fmt.Sprintf(`{"values": {"filler": %q}}`, strings.Repeat("x", 20_000)) })
 
-				const size = 5000
+				const size, waiting = 5000, 256 << 10
 				var results atomic.Int64
 				w.useProgram(senderFunc(func(run *durablekeys.Run) string {
 					run.Handles = []string{fsm.HandlesTasks}
@@ -380,8 +357,8 @@ func TestAFullStoreKeepsResultsOnlyUpToItsSecondLimit(t *testing.T) {
 				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
 				pass(time.Minute)
 
-				if got := results.Load() * size; got < mib/20 || got > mib/5 {
-					t.Errorf("the full store has taken %d bytes of results, want about a tenth of its quota", got)
+				if got := results.Load() * size; got-waiting < mib/20 || got-waiting > mib/5 {
+					t.Errorf("the full store has taken %d bytes of results, want about a tenth of its quota and those that may wait", got)
 				}
 			})
 		})
