@@ -71,6 +71,9 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 		}
 	case callsQuestion:
 		serve = r.readQuestion(&in)
+	case callsCheck:
+		check := readRunCheck(&in)
+		serve = func() answer { return r.serveCheck(ctx, check) }
 	case callsReport:
 		report := readTaskReport(&in)
 		serve = func() answer { return r.settleTask(ctx, report) }

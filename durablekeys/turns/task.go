@@ -93,6 +93,10 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 	switch {
 	case ctx.Err() != nil: // the node stops, which is no failure of the program
 		return scheduler.Result{Err: ctx.Err()}
+	case errors.Is(err, errCancelled): // most servers keep working after their connection has closed
+		ticket.Leave(true)
+		j.observeTask(task, reply, err)
+		return scheduler.Result{}
 	case isTransient(err): // the key has another owner
 		return scheduler.Result{IsUnfinished: true}
 	case isUnhandled(err):
@@ -143,7 +147,7 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 	run := &durablekeys.Run{Group: group, Key: key, JSON: text, Kind: durablekeys.KindTask, Delivery: d, Needs: fsm.HandlesTasks, Progress: progress, Accept: accept}
 	run.ID, run.Trace = task.ID, task.Trace
 	defer j.execution.measure(run)()
-	if err := j.cfg.Sender.SendTurn(ctx, run); err != nil {
+	if err := j.sendWhileWanted(ctx, j.name(), run); err != nil {
 		return &turnjson.Reply{}, err
 	}
 	return reply, nil

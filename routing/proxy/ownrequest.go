@@ -18,7 +18,7 @@ import (
 // ownRequest is a request that Paceline makes itself, such as an alarm. It has no connection, so it skips the stages
 // accept, match and admit, and its exchange has no [downstream].
 type ownRequest struct {
-	ctx   context.Context // ends the waits for an instance, and a relayed attempt
+	ctx   context.Context // ends the waits for an instance, and see [ownRequest.endsWithContext]
 	head  []byte          // of HTTP/1.1, with a Content-Length
 	body  []byte
 	shard shardState // for a service that routes by shard
@@ -39,18 +39,17 @@ func (p *Proxy) ownTarget(group string) (*target, error) {
 }
 
 // sendOwn is the one way in for such a request. It returns the result of r.run, or the error of r.ctx if that ends first.
-// An attempt that has begun then goes on without its caller, as it does when a client leaves. Only that of a relayed
-// request is cut off, at the latest when its dial has ended: it has no effect but its reply, and is spared a goroutine.
+// An attempt that has begun then goes on without its caller, as it does when a client leaves, unless it ends with its context.
 func (p *Proxy) sendOwn(t *target, r *ownRequest) (int, error) {
-	if r.isRelayed {
+	if t.stamp.maintenance != nil && !r.isRelayed && !r.shard.isOperator {
+		return 0, fsm.Errorf(fsm.Unavailable, "group", t.group, "is in maintenance")
+	}
+	if r.endsWithContext() {
 		status, err := p.runOwn(t, r)
 		if err != nil && r.ctx.Err() != nil {
 			return 0, r.ctx.Err()
 		}
 		return status, err
-	}
-	if t.stamp.maintenance != nil && !r.shard.isOperator {
-		return 0, fsm.Errorf(fsm.Unavailable, "group", t.group, "is in maintenance")
 	}
 
 	var status int
@@ -94,8 +93,10 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 	x := &w.x
 	x.watched, x.w, x.began, x.claim, x.shard = r, w, now, &r.claim, r.shard
 	x.begin(from, t, &w.req, from.peer, now)
-	if r.isRelayed {
+	if r.endsWithContext() {
 		defer context.AfterFunc(r.ctx, r.claim.Abort)()
+	}
+	if r.isRelayed {
 		return r.run(x)
 	}
 
@@ -104,6 +105,10 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 	defer x.log()
 	return r.run(x)
 }
+
+// endsWithContext reports whether the end of r.ctx closes the connection of an attempt, at the latest when its dial has ended.
+// A relayed request has no effect but its reply, and a task's program learns in this way that the task was cancelled.
+func (r *ownRequest) endsWithContext() bool { return r.isRelayed || r.shard.isTask() }
 
 // hasLeft implements [requester].
 func (r *ownRequest) hasLeft() bool { return r.ctx.Err() != nil }

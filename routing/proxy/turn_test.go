@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
@@ -60,6 +61,9 @@ func (f *turnFleet) run(ctx context.Context, cause, key, turn string) (string, e
 	run := &durablekeys.Run{Group: "web", Key: key, JSON: []byte(turn), Kind: cause, Accept: accept}
 	if cause != "" {
 		run.Delivery = &durablekeys.Delivery{Group: "web", Key: key, IsLast: true}
+	}
+	if cause == durablekeys.KindTask {
+		run.Delivery.TaskTimeout = time.Hour
 	}
 	if err := f.p.SendTurn(ctx, run); err != nil {
 		return "", err
