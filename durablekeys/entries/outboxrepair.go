@@ -36,18 +36,15 @@ func (r *repair) eachPair(use func(*pair, *budget)) (err error) {
 }
 
 func (r *repair) retryMessages() error {
-	now := r.k.now.UnixMilli()
 	return r.eachPair(func(p *pair, b *budget) {
-		isDue := p.nextTry <= now && p.Crashes.Count == 0
-		if p.Failures == 0 || p.first == "" || isDue {
+		if p.first == "" {
 			return
 		}
-
-		p.Crashes = durablekeys.Crashes{}
-		p.save(min(p.nextTry, now))
-		p.k.result.schedule(p.position())
-		p.spend(b)
-		r.progress.Messages++
+		r.retry(&p.Tries, time.UnixMilli(p.nextTry), func(nextTry int64) {
+			p.save(nextTry)
+			p.k.result.schedule(p.position())
+			p.spend(b)
+		})
 	})
 }
 

@@ -271,6 +271,15 @@ func (r *repair) delete() error {
 	return nil
 }
 
+// retry makes failed work of any kind due now, also if it is parked. save stores the work with the time of its next try.
+func (r *repair) retry(t *durablekeys.Tries, nextTry time.Time, save func(nextTry int64)) {
+	if t.Failures > 0 && (nextTry.After(r.k.now) || t.Crashes.Count > 0) {
+		t.Crashes = durablekeys.Crashes{}
+		save(min(nextTry.UnixMilli(), r.k.now.UnixMilli()))
+		r.progress.Messages++
+	}
+}
+
 // ringAlarm makes the alarm due, and keeps the ID of its turn, from which those of its tasks derive. An alarm without a stored
 // turn ID keeps that ID only if it is due already.
 func (r *repair) ringAlarm() (err error) {

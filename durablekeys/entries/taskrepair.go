@@ -1,6 +1,8 @@
 package entries
 
 import (
+	"time"
+
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -12,11 +14,10 @@ import (
 func (r *repair) retryTasks() error {
 	r.k.result.IsUpkeep = true
 	return r.k.eachTask("", func(t *Task) bool {
-		if t.Failures > 0 && (t.NextTry.After(r.k.now) || t.Crashes.Count > 0) {
-			t.Crashes, t.NextTry = durablekeys.Crashes{}, r.k.now
+		r.retry(&t.Tries, t.NextTry, func(nextTry int64) {
+			t.NextTry = time.UnixMilli(nextTry)
 			t.save()
-			r.progress.Messages++
-		}
+		})
 		return true
 	})
 }

@@ -141,7 +141,7 @@ const countedDeletions = 5
 // deleteKey deletes a key whole, and succeeds if it does not exist. With discards, its waiting messages go first.
 func deleteKey(ctx context.Context, c *client.Client, group, key string, action durablekeys.Action, ifRevision *uint64, discards bool) (r removal, err error) {
 	if discards {
-		if r.Messages, err = applyToMessages(ctx, c, group, changeOf(key, durablekeys.DiscardMessages)); err != nil {
+		if r.Messages, err = applyToAll(ctx, c, group, changeOf(key, durablekeys.DiscardMessages), "message"); err != nil {
 			return r, err
 		}
 	}

@@ -2,7 +2,6 @@ package durablecmd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func messageView(out *output.Printer) output.View[client.DurableMessage] {
@@ -24,12 +22,7 @@ func messageView(out *output.Printer) output.View[client.DurableMessage] {
 			}},
 			{Title: "DUE", Cell: func(m *client.DurableMessage) string { return out.Stamp(m.Due) }},
 			{Title: "BODY", Cell: func(m *client.DurableMessage) string { return abbreviateJSON(m.JSON, out.Format == "wide") }},
-			{Title: "FAILURES", IsOptional: true, Cell: func(m *client.DurableMessage) string {
-				if m.Failures == 0 {
-					return ""
-				}
-				return fmt.Sprintf("%d (%s), next try %s", m.Failures, m.LastError, out.Relative(m.NextTry))
-			}},
+			{Title: "FAILURES", IsOptional: true, Cell: func(m *client.DurableMessage) string { return failuresCell(out, m.Failures, m.LastError, m.NextTry) }},
 		},
 	}
 }
@@ -47,19 +40,6 @@ func durableMessages(env *command.Env) *cobra.Command {
 		"paceline durable messages bank anna", command.Exactly(2), messageView(env.Out),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.DurableMessage], error) {
 			return c.ListDurableMessages(ctx, args[0], args[1], opts...)
-		})
-	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-func durableRetry(env *command.Env) *cobra.Command {
-	cmd := env.Verb("retry GROUP KEY", "Deliver the failing messages of a durable key now, also if they are parked",
-		"paceline durable retry bank anna", command.Exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			count, err := applyToMessages(ctx, c, args[0], changeOf(args[1], durablekeys.RetryMessages))
-			if err != nil {
-				return err
-			}
-			return env.Out.Say("made %s due", format.Count(count, "failing message"))
 		})
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
@@ -84,11 +64,7 @@ func durableDiscard(env *command.Env) *cobra.Command {
 			change := changeOf(args[1], durablekeys.DiscardMessages)
 			change.Message, change.ToGroup = id, toGroup
 			change.To, change.ToBase64 = textOrBase64(to)
-			count, err := applyToMessages(ctx, c, args[0], change)
-			if err != nil {
-				return err
-			}
-			return env.Out.Say("discarded %s", format.Count(count, "message"))
+			return repairWork(ctx, env.Out, c, args[0], change, "discarded %s", "message")
 		})
 	cmd.Long = cmd.Short + `.
 
@@ -101,19 +77,4 @@ just before it is discarded, but none does after the command has succeeded.
 	cmd.Flags().StringVar(&toGroup, "to-group", "", "the group of the key in --to, if it is another one")
 	cmd.Flags().BoolVar(&isAll, "all", false, "discard all waiting messages of the key, including its timers")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-// maxMessageRounds bounds the changes for one key, whose program may keep sending. It is enough for the fullest outbox.
-const maxMessageRounds = 10_000
-
-// applyToMessages repeats a change until it has reached all messages that it selects, and returns their number.
-func applyToMessages(ctx context.Context, c *client.Client, group string, change client.DurableChange) (count int, err error) {
-	for range maxMessageRounds {
-		result, err := apply(ctx, c, group, change)
-		count += result.Messages
-		if err != nil || !result.HasMore {
-			return count, err
-		}
-	}
-	return count, fmt.Errorf("stopped after %s, because more keep coming", format.Count(count, "message"))
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func taskView(out *output.Printer) output.View[client.DurableTask] {
@@ -32,12 +31,7 @@ func taskView(out *output.Printer) output.View[client.DurableTask] {
 			}},
 			{Title: "SINCE", Cell: func(t *client.DurableTask) string { return out.Stamp(t.Since) }},
 			{Title: "BODY", Cell: func(t *client.DurableTask) string { return abbreviateJSON(t.JSON, out.Format == "wide") }},
-			{Title: "FAILURES", IsOptional: true, Cell: func(t *client.DurableTask) string {
-				if t.Failures == 0 {
-					return ""
-				}
-				return fmt.Sprintf("%d (%s), next try %s", t.Failures, t.LastError, out.Relative(t.NextTry))
-			}},
+			{Title: "FAILURES", IsOptional: true, Cell: func(t *client.DurableTask) string { return failuresCell(out, t.Failures, t.LastError, t.NextTry) }},
 		},
 	}
 }
@@ -47,19 +41,6 @@ func durableTasks(env *command.Env) *cobra.Command {
 		"paceline durable tasks shop order-17", command.Exactly(2), taskView(env.Out),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.DurableTask], error) {
 			return c.ListDurableTasks(ctx, args[0], args[1], opts...)
-		})
-	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-func durableRetryTasks(env *command.Env) *cobra.Command {
-	cmd := env.Verb("retry-tasks GROUP KEY", "Try the failing tasks and results of a durable key now, also if they are parked",
-		"paceline durable retry-tasks shop order-17", command.Exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			result, err := apply(ctx, c, args[0], changeOf(args[1], durablekeys.RetryTasks))
-			if err != nil {
-				return err
-			}
-			return env.Out.Say("made %s due", format.Count(result.Messages, "failing task"))
 		})
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
@@ -80,11 +61,7 @@ func durableCancelTasks(env *command.Env) *cobra.Command {
 			}
 			change := changeOf(args[1], action)
 			change.Message = id
-			result, err := apply(ctx, c, args[0], change)
-			if err != nil {
-				return err
-			}
-			return env.Out.Say("%s %s", done, format.Count(result.Messages, "task"))
+			return repairWork(ctx, env.Out, c, args[0], change, done+" %s", "task")
 		})
 	cmd.Long = cmd.Short + `.
 
