@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -103,4 +104,30 @@ func (q *Queue) Check() (size int, err error) {
 // Running counts the work of a kind that has its key.
 func (q *Queue) Running(group, kind string) int {
 	return q.reports(q.cluster.Now())[Topic{group, kind}].Running
+}
+
+// Backlog is a lane of tasks with a bookmark. Its times are in milliseconds.
+type Backlog struct {
+	Key               string
+	Jobs, Due, Served int
+}
+
+// NextJob returns the key of the backlog that gets the next job of an owner with two slots, or "none".
+func NextJob(otherJobs int, backlogs []Backlog) string {
+	owner := lane{isTask: true}
+	g := &group{
+		shares: &shares{ofTasks: &shares{concurrency: 2}}, jobsByLane: map[lane]int{owner: otherJobs},
+		postponed: map[lane]bookmarks{}, servedAt: map[lane]time.Time{},
+	}
+	for _, b := range backlogs {
+		l := lane{isTask: true, sender: b.Key}
+		g.countJob([]lane{l, owner}, b.Jobs)
+		g.postpone(l, bookmark{position: entries.Position(fmt.Sprintf("q%012x", b.Due))})
+		g.servedAt[l] = time.UnixMilli(int64(b.Served))
+	}
+
+	if searches := g.resumeLanes(); len(searches) > 0 {
+		return searches[0].lane.sender
+	}
+	return "none"
 }

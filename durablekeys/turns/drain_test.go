@@ -17,7 +17,7 @@ func TestAFullStoreDrainsBesideResultsThatItRefuses(t *testing.T) {
 	for name, c := range map[string]struct{ signups, resultSize int }{
 		"one in each shard": {4, 4},
 		"many":              {100, 4},
-		"a large one":       {1, 400_000},
+		"a large one":       {1, durablekeys.MaxMessage - 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {

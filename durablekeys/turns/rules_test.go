@@ -32,3 +32,23 @@ func TestRules(t *testing.T) {
 		{Name: "full memory admits upkeep", File: "../../keyvalue/store/admit.go", With: "!b.isUpkeep", Without: "true"},
 	}, "^TestAFullStore")
 }
+
+// turnRules are those of ADR 151.
+var turnRules = []fsmtest.Rule{
+	{Name: "a key with fewer slots goes first", File: "../scheduler/rotation.go", With: "p.slots != other.slots", Without: "false"},
+	{Name: "a key that was served goes last", File: "../scheduler/rotation.go", With: "p.served < other.served", Without: "false"},
+	{Name: "a lane keeps jobs for other keys", File: "../scheduler/lanes.go", With: "g.jobsByLane[l.ofOwner()] >= 2*part", Without: "false"},
+	{Name: "a backlog that was served goes last", File: "../scheduler/backlogs.go", With: "served.After(c.since)", Without: "served.IsZero() && false"},
+	{Name: "a key takes its backlog out of a shared lane", File: "../scheduler/backlogs.go", With: "job.HasOtherTasks", Without: "false"},
+	{Name: "a task passes no bookmark", File: "../scheduler/scheduler.go", With: "g.wouldPass(l, from)", Without: "false"},
+	{Name: "the newest opening goes first", File: "../scheduler/decide.go", With: "oldest.waitedUntil(now) > lateOpening", Without: "false"},
+	{Name: "a run is closed only after the commit", File: "cancel.go", With: "err := pending.Wait(ctx); err != nil", Without: "pending == nil"},
+	{Name: "a discarded task is not wanted", File: "../entries/cancel.go", With: "t != nil && !t.IsEnded", Without: "t == nil || !t.IsEnded"},
+	{Name: "results may wait in a full store", File: "../entries/full.go", With: "total-largest > maxWaitingResults", Without: "true"},
+	{Name: "the largest result does not count", File: "../entries/full.go", With: "total-largest > maxWaitingResults", Without: "total > maxWaitingResults"},
+	{Name: "waiting results are bounded", File: "../entries/full.go", With: "total-largest > maxWaitingResults", Without: "false"},
+}
+
+func TestTurnRules(t *testing.T) {
+	fsmtest.CheckRules(t, turnRules, "OneRunOfEach|TakeTurns|UsesAllSlots|Storm|Cancell|FullStore.*Results")
+}
