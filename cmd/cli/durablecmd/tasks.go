@@ -65,8 +65,8 @@ func durableCancelTasks(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + `.
 
-The key gets a result with the error "cancelled" for each task. A run that has begun is not stopped, so the task may
-still have an effect outside.`
+The key gets a result with the error "cancelled" for each task. The connection of a run that has begun is closed, but
+the task may still have an effect outside.`
 	cmd.Flags().StringVar(&id, "id", "", "cancel the task with this ID")
 	cmd.Flags().BoolVar(&isAll, "all", false, "cancel all tasks of the key")
 	cmd.Flags().BoolVar(&discards, "discard", false, "give the key no result, and also delete the results that are waiting")

@@ -206,6 +206,6 @@ export const retryTasks = t => repair(t, {
  */
 export const cancelTask = (t, id) => repair(t, {
   label: 'Cancel task', title: 'Cancel the task', confirm: t.group,
-  says: () => h('p', null, 'Key ', drawName(t.name), ' gets a result with the error "cancelled". A run that has begun is not stopped, and may still have an effect.'),
+  says: () => h('p', null, 'Key ', drawName(t.name), ' gets a result with the error "cancelled". The connection of a run that has begun is closed, but the task may still have an effect.'),
   request: () => requestFor(t, { action: 'cancel-tasks', message: id }, ['cancel-tasks', '--id', id]),
 })
