@@ -101,6 +101,8 @@ type Repairer interface {
 	Messages(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []Waiting, next string, err error)
 	// Tasks is Messages for the tasks and results of a key, by ID.
 	Tasks(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []WaitingTask, next string, err error)
+	// Backlogs returns keys that have tasks. It needs feature level 17.
+	Backlogs(ctx context.Context, data *fsm.Keyspace, q BacklogQuery) ([]Backlog, error)
 }
 
 // Waiting is a message in its sender's outbox.

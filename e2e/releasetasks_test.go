@@ -178,7 +178,7 @@ func (f *releaseFleet) stillRunsTasks(inv *inventory) {
 	f.awaitKey("room", "two listeners", func(k client.DurableKey) bool { return k.Listeners == 2 })
 	f.awaitMessages("sender", 1)
 
-	attempts := comparison{ignored: []string{"failedAttempts", "failures", "lastError", "nextTry"}} // one may have ended after the pause
+	attempts := comparison{ignored: []string{"failedAttempts", "failures", "lastError", "nextTry", "key"}} // one may have ended after the pause, and 0.8.0 omits the key
 	for key, was := range inv.Tasks.Tasks {
 		text, err := json.Marshal(was)
 		must(f.t, err)

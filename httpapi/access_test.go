@@ -79,7 +79,7 @@ var access = map[string]httpapi.Access{
 	"erase-durable-values": httpapi.Deployer, "find-erased-keys": httpapi.Viewer, "drop-durable-responses": httpapi.Deployer,
 
 	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
-	"list-durable-messages": httpapi.Viewer, "list-durable-tasks": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
+	"list-durable-messages": httpapi.Viewer, "list-durable-tasks": httpapi.Viewer, "list-durable-backlogs": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
 	"get-shard-map": httpapi.Viewer, "get-key-copies": httpapi.Viewer, "get-traffic-details": httpapi.Viewer,
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "salvage-stores": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "plan-reshard": httpapi.Operator, "abort-reshard": httpapi.Operator, "get-reshard": httpapi.Viewer, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator, "get-shard": httpapi.Viewer, "pin-shard": httpapi.Operator, "unpin-shard": httpapi.Operator,
@@ -107,7 +107,7 @@ var dataRoutes = map[string]string{
 	"erase-durable-values": "write", "find-erased-keys": "read", "drop-durable-responses": "write",
 
 	"list-durable-keys": "read", "get-durable-key": "read", "rank-durable-keys": "read",
-	"list-durable-messages": "read", "list-durable-tasks": "read", "export-durable-keys": "read", "change-durable-keys": "write",
+	"list-durable-messages": "read", "list-durable-tasks": "read", "list-durable-backlogs": "read", "export-durable-keys": "read", "change-durable-keys": "write",
 	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "export-keys": "read", "run-job": "read", "put-key": "write", "import-keys": "write", "delete-key": "write", "delete-keyspace": "write",
 	"send-to-durable-keys": "write",
 }

@@ -1,10 +1,12 @@
 package httpapi_test
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -114,6 +116,35 @@ func TestDurableKeysWithFailingMessages(t *testing.T) {
 	if got := first.Items[0].Outbox.Failing; len(got) != 1 || got[0].Failures != 6 || got[0].ToBase64 != "/w==" {
 		t.Errorf("the failing messages of alice are %+v", got)
 	}
+}
+
+func TestPagesOfAGroupsTasksHaveEachTaskOnce(t *testing.T) {
+	a := newAPI(t)
+	all := []string{"alice1a", "alice2b", "bob/11a", "bob/12b", "eBtbMkr/1a", "eBtbMkr/2b"}
+	for limit := 1; limit <= len(all)+1; limit++ {
+		var got []string
+		path := durablePath + "/durable-tasks?limit=" + strconv.Itoa(limit)
+		for cursor := ""; len(got) <= len(all); {
+			page := want[client.List[client.DurableTask]](t, a.do(http.MethodGet, path+cursor, ""), 200)
+			for _, task := range page.Items {
+				got = append(got, cmp.Or(task.KeyBase64, task.Key)+task.ID[:2])
+			}
+			if len(page.Items) == 0 || len(page.Items) > limit {
+				t.Fatalf("a page for %d tasks has %d", limit, len(page.Items))
+			}
+			if page.Next == "" {
+				break
+			}
+			cursor = "&cursor=" + page.Next
+		}
+		if !slices.Equal(got, all) {
+			t.Errorf("pages of %d have the tasks %q", limit, got)
+		}
+	}
+
+	ofKey := want[client.List[client.DurableTask]](t, a.do(http.MethodGet, durablePath+"/durable-tasks?key=alice&limit=1", ""), 200)
+	problem(t, a.do(http.MethodGet, durablePath+"/durable-tasks?cursor="+ofKey.Next, ""), 422, fsm.Invalid)
+	problem(t, a.do(http.MethodGet, durablePath+"/durable-tasks?key=", ""), 422, fsm.Invalid)
 }
 
 func TestReadsOfDurableKeysAreAudited(t *testing.T) {

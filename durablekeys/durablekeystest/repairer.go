@@ -68,15 +68,31 @@ func (*Repairer) Messages(_ context.Context, _ *fsm.Keyspace, _, cursor string, 
 }
 
 // Tasks implements [durablekeys.Repairer]. Each key has a task that fails, and a result.
-func (*Repairer) Tasks(context.Context, *fsm.Keyspace, string, string, int) ([]durablekeys.WaitingTask, string, error) {
+func (*Repairer) Tasks(_ context.Context, _ *fsm.Keyspace, _, cursor string, limit int) (list []durablekeys.WaitingTask, next string, _ error) {
 	at := time.Unix(2e9, 0).UTC()
-	return []durablekeys.WaitingTask{
+	list = []durablekeys.WaitingTask{
 		{
 			ID: "1a2b3c4d5e6f708192a3b4c5d6e7f809", Name: "x\x1b[2J", JSON: `{"total":5}`, Since: at, Timeout: time.Minute,
 			Attempts: 5, Used: 2, Failures: 2, LastError: "status 500", NextTry: at.Add(time.Minute),
 		},
 		{ID: "2b3c4d5e6f708192a3b4c5d6e7f8091a", JSON: "null", IsEnded: true, Result: `"paid"`, Since: at, Timeout: time.Minute, Attempts: 5},
-	}, "", nil
+	}
+
+	list = slices.DeleteFunc(list, func(t durablekeys.WaitingTask) bool { return t.ID <= cursor })
+	if len(list) > limit {
+		return list[:limit], list[limit-1].ID, nil
+	}
+	return list, "", nil
+}
+
+// Backlogs implements [durablekeys.Repairer]. Three keys have tasks, and the last, which is not text, has the most.
+func (*Repairer) Backlogs(_ context.Context, _ *fsm.Keyspace, q durablekeys.BacklogQuery) ([]durablekeys.Backlog, error) {
+	list := []durablekeys.Backlog{{Key: "alice", Count: 2, Bytes: 15}, {Key: "bob/1", Count: 3, Bytes: 20}, {Key: "x\x1b[2J\xff", Count: 1000, Bytes: 2 << 20}}
+	list = slices.DeleteFunc(list, func(b durablekeys.Backlog) bool { return b.Key <= q.After })
+	if q.IsRanking {
+		slices.Reverse(list)
+	}
+	return list[:min(q.Limit, len(list))], nil
 }
 
 // Measure implements [durablekeys.Sizer]. "bob" has receipts and messages, and "ghost" has nothing but receipts.

@@ -71,6 +71,9 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	case Measure:
 		k.measure(r.Walk)
 		return k.result, nil
+	case ListBacklogs:
+		k.listBacklogs(r.Walk.Keys.After, r.Query.Limit)
+		return k.result, nil
 	case DropResponses:
 		k.dropResponses(r.Walk.From)
 		return k.result, nil

@@ -33,6 +33,9 @@ const (
 
 	// ListTasks comes from operators.
 	ListTasks
+
+	// ListBacklogs walks the whole shard of its key. It needs feature level 17.
+	ListBacklogs
 )
 
 // Request is one step on a key, which is named beside it.
@@ -58,14 +61,15 @@ type Request struct {
 	Renewed uint64
 	// Released, of SettleReleases, is the response to the last one. The first has at most To.
 	Released ReleasePage
-	Walk     *Walk // of Measure and DropResponses
+	Walk     *Walk // of Measure, DropResponses and ListBacklogs
 }
 
 // IsFenced reports whether only the key's owner may make the request.
 func (r *Request) IsFenced() bool { return r.Op == Read || r.Op == Write }
 
-// Reads reports whether the request changes nothing.
-func (r *Request) Reads() bool { return r.Op == Read || r.Inspects() }
+// Reads reports whether the request changes nothing. ListBacklogs reads the newest entries as an owner does, because only
+// that scan passes the deletions of finished tasks in bounded time.
+func (r *Request) Reads() bool { return r.Op == Read || r.Op == ListBacklogs || r.Inspects() }
 
 // Inspects reports whether the request is an operator's read, on which no write depends.
 func (r *Request) Inspects() bool {

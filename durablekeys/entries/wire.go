@@ -50,6 +50,8 @@ func (r *Request) Append(b []byte) []byte {
 		b = r.Released.append(b)
 	case Measure, DropResponses:
 		b = r.Walk.append(b)
+	case ListBacklogs:
+		b = appendNumbers(r.Walk.append(b), uint64(r.Query.Limit))
 	case Ring:
 	}
 	return b
@@ -111,6 +113,8 @@ func DecodeRequest(b []byte) (*Request, error) {
 		r.Released = readReleasePage(&in)
 	case Measure, DropResponses:
 		r.Walk = readWalk(&in)
+	case ListBacklogs:
+		r.Walk, r.Query.Limit = readWalk(&in), int(in.Uint())
 	case Ring:
 	default:
 		in.Bad = true

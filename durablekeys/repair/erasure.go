@@ -11,12 +11,10 @@ import (
 
 // checkErasable refuses an erasure that could not be recorded, so that nothing is deleted in vain.
 func (b batch) checkErasable() error {
-	st := b.Cluster.State()
-	if st.Level() < fsm.LevelDefaults { // a leader of 0.8.0 does not know the action
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but recording an erasure needs level %d", st.Level(), fsm.LevelDefaults).
-			WithHint("finish the upgrade, or use the action delete")
+	if err := b.checkLevel("recording an erasure", "use the action delete"); err != nil {
+		return err
 	}
-	return st.CheckErasable(b.group, b.keyspace)
+	return b.Cluster.State().CheckErasable(b.group, b.keyspace)
 }
 
 // recordErasures adds the keys that a batch has erased to the cluster's record. They are deleted already, so it goes on

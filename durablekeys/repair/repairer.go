@@ -119,6 +119,15 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	return b.send(ctx, r.Key, &entries.Request{Op: entries.Repair, Repair: r, StartBy: b.Cluster.Now().Add(startWithin)})
 }
 
+// checkLevel refuses a request that a leader of release 0.8.0 could not decode.
+func (b batch) checkLevel(request, alternative string) error {
+	if level := b.Cluster.State().Level(); level < fsm.LevelDefaults {
+		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but %s needs level %d", level, request, fsm.LevelDefaults).
+			WithHint("finish the upgrade, or %s", alternative)
+	}
+	return nil
+}
+
 // send is [batch.repeat] for a request that responds with its progress.
 func (b batch) send(ctx context.Context, key string, r *entries.Request) (entries.Progress, error) {
 	response, err := b.repeat(ctx, key, r)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,12 +14,17 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-func taskView(out *output.Printer) output.View[client.DurableTask] {
+// notedBacklogs is how many keys the note below a group's tasks names.
+const notedBacklogs = 3
+
+func taskView(out *output.Printer, showsKey bool) output.View[client.DurableTask] {
 	return output.View[client.DurableTask]{
 		Name: func(t *client.DurableTask) string { return t.ID },
 		Columns: []output.Column[client.DurableTask]{
+			{Title: "KEY", When: func() bool { return showsKey }, Cell: func(t *client.DurableTask) string { return keyCell(t.Key, t.KeyBase64) }},
 			{Title: "ID", Cell: func(t *client.DurableTask) string { return t.ID }},
 			{Title: "NAME", IsOptional: true, Cell: func(t *client.DurableTask) string { return output.Abbreviate(t.Name) }},
 			{Title: "STATE", Cell: func(t *client.DurableTask) string {
@@ -26,6 +33,8 @@ func taskView(out *output.Printer) output.View[client.DurableTask] {
 					return "error: " + output.Abbreviate(t.Error)
 				case t.Ended:
 					return "result: " + abbreviateJSON(t.Result, out.Format == "wide")
+				case t.Failures == 0 && t.NextTry.After(time.Now()):
+					return "due " + out.Relative(t.NextTry)
 				}
 				return fmt.Sprintf("attempt %d of %d", t.FailedAttempts+1, t.Attempts)
 			}},
@@ -36,13 +45,77 @@ func taskView(out *output.Printer) output.View[client.DurableTask] {
 	}
 }
 
+func backlogView() output.View[client.DurableBacklog] {
+	return output.View[client.DurableBacklog]{
+		Name: func(b *client.DurableBacklog) string { return output.ExactKey(b.Key, b.KeyBase64) },
+		Columns: []output.Column[client.DurableBacklog]{
+			{Title: "KEY", Cell: func(b *client.DurableBacklog) string { return keyCell(b.Key, b.KeyBase64) }},
+			{Title: "TASKS", Cell: func(b *client.DurableBacklog) string { return strconv.Itoa(b.Tasks) }},
+			{Title: "SIZE", Cell: func(b *client.DurableBacklog) string { return format.Bytes(int64(b.Bytes)) }},
+		},
+	}
+}
+
+func keyCell(key, keyBase64 string) string { return output.Abbreviate(output.ExactKey(key, keyBase64)) }
+
 func durableTasks(env *command.Env) *cobra.Command {
-	cmd := command.ListVerb(env, "tasks GROUP KEY", "List the tasks of a durable key whose results have not taken effect yet",
-		"paceline durable tasks shop order-17", command.Exactly(2), taskView(env.Out),
-		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.DurableTask], error) {
-			return c.ListDurableTasks(ctx, args[0], args[1], opts...)
+	var page command.PageFlags
+	var isByKey bool
+	var cmd *cobra.Command
+	cmd = env.Verb("tasks GROUP [KEY]", "List the unfinished tasks of a group's durable keys, or of one key",
+		"paceline durable tasks shop\npaceline durable tasks shop --by-key   # the keys with the most tasks\npaceline durable tasks shop order-17",
+		command.Args(cobra.RangeArgs(1, 2)),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			switch hasKey := len(args) > 1; {
+			case hasKey && args[1] == "":
+				return exit.Usagef("KEY is empty").WithHint("leave it out to list the tasks of all keys")
+			case isByKey && (hasKey || command.FirstGiven(cmd, "cursor", "all") != ""):
+				return exit.Usagef("--by-key cannot be combined with KEY, --cursor or --all").WithHint("choose the number of keys with --limit")
+			case isByKey:
+				return command.WatchList(ctx, env.Out, false, backlogView(), command.Pages(&page, func(ctx context.Context, opts ...client.Option) (*client.List[client.DurableBacklog], error) {
+					return c.ListDurableBacklogs(ctx, args[0], opts...)
+				}))
+			case hasKey:
+				return command.WatchList(ctx, env.Out, false, taskView(env.Out, false), command.Pages(&page, func(ctx context.Context, opts ...client.Option) (*client.List[client.DurableTask], error) {
+					return c.ListDurableTasks(ctx, args[0], args[1], opts...)
+				}))
+			}
+			return listGroupTasks(ctx, env.Out, c, args[0], &page)
 		})
+	cmd.Long = cmd.Short + `.
+
+A task is listed until its result has taken effect, also while it is delayed or waits for its next attempt. The list is
+sorted by key, and a note names the keys with the most tasks.`
+	page.Add(cmd)
+	cmd.Flags().BoolVar(&isByKey, "by-key", false, "list the keys with the most tasks instead")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
+}
+
+// listGroupTasks prints the tasks of all keys, and names the largest backlogs, which may be on a later page.
+func listGroupTasks(ctx context.Context, out *output.Printer, c *client.Client, group string, page *command.PageFlags) error {
+	err := command.WatchList(ctx, out, false, taskView(out, true), command.Pages(page, func(ctx context.Context, opts ...client.Option) (*client.List[client.DurableTask], error) {
+		return c.ListGroupTasks(ctx, group, opts...)
+	}))
+	if err != nil || !out.ForPeople() {
+		return err
+	}
+
+	largest, err := c.ListDurableBacklogs(ctx, group, client.WithLimit(notedBacklogs))
+	if err != nil {
+		out.Notef("cannot find the keys with the most tasks: %v", err)
+		return nil
+	}
+
+	var parts []string
+	for _, b := range largest.Items {
+		if b.Tasks > 1 {
+			parts = append(parts, fmt.Sprintf("%s (%d)", keyCell(b.Key, b.KeyBase64), b.Tasks))
+		}
+	}
+	if len(parts) > 0 {
+		out.Notef("the keys with the most tasks: %s", strings.Join(parts, ", "))
+	}
+	return nil
 }
 
 func durableCancelTasks(env *command.Env) *cobra.Command {

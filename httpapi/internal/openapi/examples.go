@@ -108,6 +108,7 @@ var Examples = map[string]Example{
 	"put-key":                {Body: `{"total": 42}`},
 	"list-durable-turns":     {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"save-durable-turn":      {Params: map[string]string{"keyspace": "auction-data", "key": "stock", "id": "cc00000000000003"}},
+	"list-durable-backlogs":  {Params: map[string]string{"keyspace": "auction-data"}},
 	"list-durable-tasks":     {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"list-durable-messages":  {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"export-durable-keys":    {Params: map[string]string{"keyspace": "auction-data"}},
