@@ -60,6 +60,9 @@ func (d Details) State() State {
 // LateAfter is the delay from which alarms and messages are late.
 const LateAfter = 10 * time.Second
 
+// GaveUpWindow is for how long `status` counts a task whose last attempt has failed.
+const GaveUpWindow = time.Hour
+
 // Counts counts what some shards of a group's durable keys have. Nodes exchange it as JSON.
 type Counts struct {
 	// Keys have values or an alarm. Messages have not taken effect yet, and need not be due.

@@ -242,7 +242,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} turns of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
-          description: "Add instances, or raise the group's --task-concurrency for tasks and its --alarm-concurrency for results. See `paceline status`."
+          description: "Run `paceline status`, which says whether more slots would help. While the tasks' provider fails, they would not."
       - alert: PacelineListenersDropped
         expr: >-
           sum by (job, group) (rate(paceline_listeners_closed_total{reason=~"failed|gap|lost"}[5m]))

@@ -73,6 +73,8 @@ type Due struct {
 	At time.Time
 	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
 	HasTimedOut, IsSuspect bool
+	// IsRetry says of a task that an earlier run has failed.
+	IsRetry bool
 	// Run is that of a task or a result.
 	Run Run
 	// HasOtherTasks says of a task that its key has further tasks or results.

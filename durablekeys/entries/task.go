@@ -166,7 +166,7 @@ func (k *key) eachTask(from string, use func(*Task) bool) (err error) {
 func describeTask(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.taskName(d.Suffix))
 	if t, err := k.parseTask(d.Suffix, stored); err == nil {
-		d.Run = t.Run
+		d.Run, d.IsRetry = t.Run, !t.IsEnded && t.Failures > 0
 		return d.with(t.Tries)
 	}
 	return d

@@ -46,8 +46,9 @@ var (
 	tasksRunning = prometheus.NewDesc("paceline_tasks_running", "Tasks of durable keys that this node is running.", []string{"group"}, nil)
 	tasksFailing = prometheus.NewDesc("paceline_tasks_failing",
 		"Tasks and results that keep failing at this node, or wait for a version that handles tasks, up to 1,000 of each kind.", []string{"group", "kind"}, nil)
-	tasksDelay = prometheus.NewDesc("paceline_tasks_delay_seconds",
-		"For how long the oldest task or result has been due that this node has not sent yet.", []string{"group", "kind"}, nil)
+	tasksGaveUp = prometheus.NewDesc("paceline_tasks_gave_up_total", "Tasks whose last attempt has failed at this node.", []string{"group"}, nil)
+	tasksDelay  = prometheus.NewDesc("paceline_tasks_delay_seconds",
+		"For how long the oldest task or result has been due that this node has not sent yet, leaving out the retries of tasks.", []string{"group", "kind"}, nil)
 )
 
 // parkableKinds leaves out tasks, which end with their last attempt.
@@ -58,7 +59,7 @@ func (Turns) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		turnsTotal, turnsWaiting, turnsDeferred, turnsParked, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
-		tasksRunning, tasksFailing, tasksDelay, closingsFailing,
+		tasksRunning, tasksFailing, tasksGaveUp, tasksDelay, closingsFailing,
 	} {
 		out <- d
 	}
@@ -99,6 +100,7 @@ func (c Turns) Collect(out chan<- prometheus.Metric) {
 			gauge(messagesDelay, r.Delay.Seconds(), topic.Group)
 		case durablekeys.KindTask:
 			gauge(tasksRunning, float64(r.Running), topic.Group)
+			counter(tasksGaveUp, r.GaveUp, topic.Group)
 			fallthrough
 		case durablekeys.KindResult:
 			gauge(tasksFailing, float64(r.Failing), topic.Group, topic.Kind)

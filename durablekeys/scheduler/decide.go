@@ -27,6 +27,8 @@ type Work struct {
 	// Sender is the key that stores the work. HasTimedOut and IsSuspect are those of [entries.Due].
 	Sender                 string
 	HasTimedOut, IsSuspect bool
+	// IsRetry says of a task that an earlier run has failed.
+	IsRetry bool
 	// MayExceed lets it have a second slot at a node whose share of the concurrency is one, so that no single key blocks it.
 	MayExceed bool
 }

@@ -103,7 +103,7 @@ func (q *Queue) Check() (size int, err error) {
 
 // Running counts the work of a kind that has its key.
 func (q *Queue) Running(group, kind string) int {
-	return q.reports(q.cluster.Now())[Topic{group, kind}].Running
+	return q.reports(q.cluster.Now(), func(*Work) bool { return false })[Topic{group, kind}].Running
 }
 
 // Backlog is a lane of tasks with a bookmark. Its times are in milliseconds.

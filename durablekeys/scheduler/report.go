@@ -15,8 +15,11 @@ const (
 	// has taken slowFailure, is reported at once.
 	keepsFailing = 5
 	slowFailure  = 30 * time.Second
-	// taskKeepsFailing is lower, because a task ends with its fifth failure by default.
+	// taskKeepsFailing is lower, because a task may have few attempts.
 	taskKeepsFailing = 3
+	// maxReportedPause is the longest pause during which a task counts as failing. With a longer one it waits as a delayed task
+	// does, and a report would outlast its cancellation by as much.
+	maxReportedPause = 2 * time.Minute
 	// maxTracked bounds the failing work that is remembered for a group and kind, and maxExamples that which a report names.
 	maxTracked  = 1000
 	maxExamples = 3
@@ -40,6 +43,7 @@ type Report struct {
 	// Running counts the work that has its key, and Waiting that which waits for other work of its key.
 	Running, Waiting int
 	// Delay is for how long the oldest work has been due that has not begun. Late is that of the work which lacks a slot.
+	// The retries of tasks have neither.
 	Delay, Late time.Duration
 	// Demand is the number of late keys that more instances could take, up to the slots of each owner.
 	Demand int
@@ -53,6 +57,10 @@ type Report struct {
 	Unhandled int
 	// Parked counts the work that is not sent, because it has crashed too many owners.
 	Parked int
+	// Retrying counts the failing tasks that harm no owner. FailingKeys counts the keys of those that have not failed more often than
+	// the default attempts allow, so it leaves out the servers that have been dead for long.
+	Retrying, FailingKeys int
+	TaskHealth
 }
 
 // Failing is work that keeps failing. Its keys are those of [entries.Due], and need not be UTF-8.
@@ -67,6 +75,8 @@ type tally struct {
 	delivered, failed uint64
 	failing           map[jobID]Failing
 	warnedAt          time.Time
+	// runs is empty for the kinds other than tasks.
+	runs taskRuns
 }
 
 func (g *group) tallyOf(k *Kind) *tally {
@@ -85,6 +95,10 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	delete(t.failing, job.id())
 	t.delivered += uint64(r.Delivered)
 	f := r.Failure
+	hasRun := r.Delivered > 0 || (f != nil && isOfRun(f.Status))
+	if job.Kind.IsTask && hasRun {
+		t.runs.add(job.Key, f, now)
+	}
 	if f == nil || f.Status == durablekeys.StatusPaused {
 		return false
 	}
@@ -92,7 +106,8 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	if !awaitsVersion(f.Status) {
 		t.failed++
 	}
-	if f.RetryIn == 0 { // it was a task's last attempt
+	isLongPause := f.RetryIn > maxReportedPause && isHarmlessRetry(job.Kind, f.Status)
+	if f.RetryIn == 0 || isLongPause { // the former was a task's last attempt
 		return false
 	}
 
@@ -113,14 +128,24 @@ func awaitsVersion(status int) bool {
 	return status == durablekeys.StatusNoTasks || status == durablekeys.StatusNoListeners
 }
 
+// isOfRun reports whether a status is that of work which was sent.
+func isOfRun(status int) bool {
+	return status != durablekeys.StatusPaused && status != durablekeys.StatusParked && !awaitsVersion(status)
+}
+
+// isHarmlessRetry reports whether work with a status is a task that has failed, and has left its owner running.
+func isHarmlessRetry(k *Kind, status int) bool {
+	return k.IsTask && isOfRun(status) && status != durablekeys.StatusCrashed
+}
+
 // Reports returns one for each topic that this node has seen.
 func (s *Scheduler) Reports() map[Topic]Report {
 	st, now := s.cluster.State(), s.cluster.Now()
-	reports := s.cfg.Queue.reports(now)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	reports := s.cfg.Queue.reports(now, s.isOfFailingKey)
 	for name, g := range s.groups {
 		if _, hasData := st.DurableData(name); !hasData && g.isIdle() {
 			delete(s.groups, name)
@@ -138,11 +163,35 @@ func (s *Scheduler) Reports() map[Topic]Report {
 
 			t := g.tallyOf(kind)
 			maps.DeleteFunc(t.failing, func(id jobID, f Failing) bool { return g.jobs[id] == nil && now.Sub(f.NextTry) > r.Delay+retryGrace })
-			r.addTally(t, func(key string) bool { return entries.LeaderOf(st, name, key) == s.cfg.Queue.node })
+			r.addTally(kind, t, func(key string) bool { return entries.LeaderOf(st, name, key) == s.cfg.Queue.node })
+			if kind.IsTask {
+				r.addRuns(&t.runs, now)
+			}
 			reports[Topic{name, kind.Name}] = r
 		}
 	}
 	return reports
+}
+
+// isOfFailingKey reports whether work is a task of a key whose tasks fail. The caller has the lock.
+func (s *Scheduler) isOfFailingKey(w *Work) bool {
+	if g := s.groups[w.Group]; g != nil && w.Task != "" {
+		for kind, t := range g.tallies {
+			if kind.IsTask {
+				return t.runs.isFailing(w.Key)
+			}
+		}
+	}
+	return false
+}
+
+// addRuns adds the health of tasks. Stalled tasks are no demand.
+func (r *Report) addRuns(runs *taskRuns, now time.Time) {
+	runs.forget(now)
+	r.TaskHealth = runs.health(r.Late, now)
+	if r.IsStalled {
+		r.Demand = 0
+	}
 }
 
 // addJobs counts the jobs of a kind, and the delay of its work that waits in the store.
@@ -161,14 +210,21 @@ func (r *Report) addJobs(g *group, kind *Kind, now time.Time) {
 	}
 }
 
-func (r *Report) addTally(t *tally, isLed func(key string) bool) {
+func (r *Report) addTally(kind *Kind, t *tally, isLed func(key string) bool) {
 	worst := slices.SortedFunc(maps.Values(t.failing), func(a, b Failing) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Key, b.Key), cmp.Compare(a.To, b.To))
 	})
 	r.Delivered, r.Failed = t.delivered, t.failed
 	r.Failing, r.Examples = len(worst), worst[:min(len(worst), maxExamples)]
 
+	failingKeys := map[string]bool{}
 	for _, f := range worst {
+		if isHarmlessRetry(kind, f.Status) {
+			r.Retrying++
+		}
+		if isHarmlessRetry(kind, f.Status) && f.Count <= durablekeys.DefaultTaskAttempts {
+			failingKeys[f.Key] = true
+		}
 		if f.Status == durablekeys.StatusTimedOut {
 			r.TimedOut++
 		}
@@ -181,10 +237,11 @@ func (r *Report) addTally(t *tally, isLed func(key string) bool) {
 			r.Parked++
 		}
 	}
+	r.FailingKeys = len(failingKeys)
 }
 
-// reports describes the work in the queue.
-func (q *Queue) reports(now time.Time) map[Topic]Report {
+// reports describes the work in the queue. Futile work is no demand.
+func (q *Queue) reports(now time.Time, isFutile func(*Work) bool) map[Topic]Report {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -198,6 +255,10 @@ func (q *Queue) reports(now time.Time) map[Topic]Report {
 		}
 
 		for n, t := range slices.Concat(k.scheduled, k.requests) {
+			if t.IsRetry {
+				continue
+			}
+
 			r, delay := reports[Topic{id.group, t.Kind}], now.Sub(t.Due)
 			r.Delay = max(r.Delay, delay)
 			switch {
@@ -207,7 +268,8 @@ func (q *Queue) reports(now time.Time) map[Topic]Report {
 				r.Late = max(r.Late, delay)
 			}
 
-			if k.running == nil && n == 0 && t.Owner != "" && delay >= lateAfter && demand[t.slots] < t.slots.limit {
+			lacksSlot := k.running == nil && n == 0 && t.Owner != "" && delay >= lateAfter
+			if lacksSlot && demand[t.slots] < t.slots.limit && !isFutile(&t.Work) {
 				demand[t.slots]++
 				r.Demand++
 			}

@@ -33,6 +33,12 @@ func (w *world) reportOf(kind string) (sum scheduler.Report) {
 		sum.Jobs += r.Jobs
 		sum.Running += r.Running
 		sum.Demand += r.Demand
+		sum.Retrying += r.Retrying
+		sum.FailingKeys += r.FailingKeys
+		sum.HealthyKeys += r.HealthyKeys
+		sum.GaveUp += r.GaveUp
+		sum.GaveUpLately += r.GaveUpLately
+		sum.IsStalled = sum.IsStalled || r.IsStalled
 		sum.Delay, sum.Late = max(sum.Delay, r.Delay), max(sum.Late, r.Late)
 	}
 	return sum

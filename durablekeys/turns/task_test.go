@@ -155,7 +155,7 @@ func TestTasksRunSideBySideWithoutTheirKey(t *testing.T) {
 		w.want(w.post("a", `{"alarm": 0}`), "200 2")
 		pass(time.Second)
 		w.wantTaskRuns("a", durablekeys.DefaultTaskConcurrency)
-		if r := w.reportOf(durablekeys.KindTask); w.state("a").Alarms != 1 || r.Running != 2 || r.Demand != 2 || len(w.tasksOf("a")) != 5 {
+		if r := w.reportOf(durablekeys.KindTask); w.state("a").Alarms != 1 || r.Running != 2 || r.Late == 0 || len(w.tasksOf("a")) != 5 {
 			t.Errorf("the state is %+v, and the report %+v", w.state("a"), r)
 		}
 

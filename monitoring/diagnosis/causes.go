@@ -145,6 +145,8 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return cmp.Or(d.firstFound(id.name, "set_not_serving", "set_flapping"), d.failingDependency(id))
 	case "crash_loop", "trial_undone":
 		return d.failingDependency(id)
+	case "tasks_late":
+		return d.firstFound(id.name, codeTasksFailing)
 	case "metric_missing":
 		return d.firstWithServerFault(d.groupNamed[id.name])
 	case "instances_concentrated":

@@ -38,6 +38,8 @@ const (
 	crashesInLoop = 3
 	killsInLoop   = 2
 
+	keysInOutage = 3 // the tasks of fewer keys may fail for reasons of their own
+
 	electionWindow = 10 * time.Minute
 	usualElections = 3
 

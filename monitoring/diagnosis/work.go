@@ -16,6 +16,8 @@ type Work struct {
 	// TimedOut counts the failing work whose last delivery has timed out, and Moved the work that another node delivers next.
 	TimedOut int `json:"timedOut,omitempty"`
 	Moved    int `json:"moved,omitempty"`
+	// Parked counts the failing work that is not sent, because it has crashed too many owners.
+	Parked int `json:"parked,omitempty"`
 	// Keys are the few whose work has failed most often, and Examples describe that work if it is messages. Both are users'
 	// data, so no finding has them. Since is when the oldest of that work was due.
 	Keys     [][]byte         `json:"keys,omitempty"`
@@ -24,6 +26,16 @@ type Work struct {
 	// Late is for how long the oldest work has waited for a slot, and Delay for how long the oldest has been due.
 	Late  time.Duration `json:"late,omitempty"`
 	Delay time.Duration `json:"delay,omitempty"`
+
+	// Retrying counts the failing tasks that harm no owner. FailingKeys counts the keys whose tasks have lately begun to fail,
+	// and HealthyKeys the keys whose tasks have lately succeeded.
+	Retrying    int `json:"retrying,omitempty"`
+	FailingKeys int `json:"failingKeys,omitempty"`
+	HealthyKeys int `json:"healthyKeys,omitempty"`
+	// GaveUp counts the tasks whose last attempt has failed within [durablekeys.GaveUpWindow].
+	GaveUp int `json:"gaveUp,omitempty"`
+	// IsStalled says that tasks are late while the running ones fail or may hang.
+	IsStalled bool `json:"isStalled,omitempty"`
 }
 
 // FailingMessage is a message that keeps failing.
@@ -43,6 +55,12 @@ func (w *Work) Add(more Work) {
 	w.Unhandled += more.Unhandled
 	w.TimedOut += more.TimedOut
 	w.Moved += more.Moved
+	w.Parked += more.Parked
+	w.Retrying += more.Retrying
+	w.FailingKeys += more.FailingKeys
+	w.HealthyKeys += more.HealthyKeys
+	w.GaveUp += more.GaveUp
+	w.IsStalled = w.IsStalled || more.IsStalled
 	w.Keys, w.Examples = slices.Concat(w.Keys, more.Keys), slices.Concat(w.Examples, more.Examples)
 	w.Late, w.Delay = max(w.Late, more.Late), max(w.Delay, more.Delay)
 	if w.Since.IsZero() || (!more.Since.IsZero() && more.Since.Before(w.Since)) {

@@ -3,6 +3,7 @@ package diagnosis_test
 import (
 	"encoding/json"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -115,4 +116,51 @@ func includes(got, want any) bool {
 		}
 	}
 	return true
+}
+
+func TestOnlyACommonFailureOfTasksIsAProblem(t *testing.T) {
+	for name, k := range map[string]struct {
+		n2, n3     diagnosis.Work
+		code, want string
+	}{
+		"one dead webhook":                  {n2: diagnosis.Work{Failing: 1, Retrying: 1, FailingKeys: 1}, code: "tasks_retrying", want: "is retrying 1 task"},
+		"its many tasks":                    {n2: diagnosis.Work{Failing: 900, Retrying: 900, TimedOut: 900, FailingKeys: 1}, code: "tasks_retrying"},
+		"many that have been dead for long": {n2: diagnosis.Work{Failing: 50, Retrying: 50}, code: "tasks_retrying"},
+		"a few among many customers":        {diagnosis.Work{Failing: 9, Retrying: 9, FailingKeys: 9}, diagnosis.Work{HealthyKeys: 10}, "tasks_retrying", ""},
+		"an outage":                         {diagnosis.Work{Failing: 2, Retrying: 2, FailingKeys: 2}, diagnosis.Work{Failing: 1, Retrying: 1, FailingKeys: 1, HealthyKeys: 3}, "tasks_failing", "3 failing tasks"},
+		"a result beside a webhook":         {n2: diagnosis.Work{Failing: 2, Retrying: 1, HealthyKeys: 99}, code: "tasks_failing"},
+		"a parked task":                     {n2: diagnosis.Work{Failing: 1, Parked: 1, HealthyKeys: 99}, code: "tasks_failing", want: "1 crashed 4 owners in a row"},
+		"after an outage":                   {diagnosis.Work{GaveUp: 100}, diagnosis.Work{GaveUp: 60}, "tasks_gave_up", "has given up 160 tasks within 1h"},
+	} {
+		c := newDurableCluster(t)
+		c.reportWork("n2", durablekeys.KindTask, k.n2)
+		c.reportWork("n3", durablekeys.KindTask, k.n3)
+		found := c.findingsOfLots()
+		p, exists := found[k.code]
+		if !exists || len(found) != 1 || !strings.Contains(p.Message, k.want) {
+			t.Errorf("%s has the findings %v", name, found)
+		}
+	}
+}
+
+func TestCapacityIsAdvisedOnlyWhileTasksSucceed(t *testing.T) {
+	for _, k := range []struct {
+		other   diagnosis.Work
+		advises bool
+		cause   string
+	}{
+		{other: diagnosis.Work{HealthyKeys: 5}, advises: true},
+		{other: diagnosis.Work{IsStalled: true}},
+		{other: diagnosis.Work{Failing: 1, Retrying: 1}},
+		{other: diagnosis.Work{Failing: 9, Retrying: 9, FailingKeys: 9}, cause: "tasks_failing"},
+	} {
+		c := newDurableCluster(t)
+		c.reportWork("n2", durablekeys.KindTask, diagnosis.Work{Late: time.Minute})
+		c.reportWork("n3", durablekeys.KindTask, k.other)
+		p := c.findingsOfLots()["tasks_late"]
+		contains(t, p.Hint, "paceline durable tasks lots --by-key")
+		if strings.Contains(p.Hint, "--task-concurrency") != k.advises || strings.Contains(p.Hint, "add instances") != k.advises || p.Cause.Code != k.cause {
+			t.Errorf("beside %+v, the finding is %+v", k.other, p)
+		}
+	}
 }

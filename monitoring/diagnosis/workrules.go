@@ -64,7 +64,7 @@ func workFailing(d *diagnosis, g *groupWork) {
 			d.report(g.Name, time.Time{}, "deploy a version with `handles: ["+kind.handles+"]`; "+hint,
 				"group %s has %s waiting, because its version does not handle %s", g.Name, format.Count(w.Unhandled, kind.noun), kind.handles)
 		}
-		if w.Failing > 0 {
+		if w.isCommonFailure() {
 			total.Add(w)
 			counts = append(counts, format.Count(w.Failing, "failing "+kind.noun))
 			cause, remedy = d.explainFailures(g.Group, kind, total)
@@ -83,6 +83,9 @@ func (d *diagnosis) explainFailures(g *fsm.Group, kind workKind, w Work) (cause,
 		return refusal, fix + "; "
 	case kind == messageWork && !d.hasTurns(g):
 		return "its version has no turns, so messages wait", "deploy a program with turns: paceline deploy " + g.Name + " PATH --turns; "
+	case w.Parked > 0:
+		return fmt.Sprintf("%d crashed %d owners in a row, and must wait for the next version or a retry", w.Parked, durablekeys.MaxCrashes),
+			"deploy a version that survives them; "
 	case kind != taskWork && w.TimedOut > 0:
 		return kind.outlook, "handlers take longer than " + format.Duration(durablekeys.AlarmTimeout(g.Service)) + "; if they need more, raise the group's --alarm-timeout; "
 	}
@@ -116,7 +119,7 @@ func explainDelay(g *groupWork, w Work) (cause, hint string) {
 	command := "paceline group update " + g.Name + " --alarm-concurrency N"
 	switch n := g.Service.RouteByShard.Alarms.Concurrency; {
 	case g.kinds[0] == taskWork:
-		return "they wait for a slot", "add instances, or raise the group's --task-concurrency, but leave workers for clients and health checks"
+		return explainLateTasks(g.Name, w)
 	case w.Late == 0:
 		return "their receivers are busy or have no owner", slowReceiversHint(g.Group)
 	case n > 0:

@@ -9,7 +9,7 @@ import (
 // DurableKeys adds the troubled work and the long queues of a node's durable keys.
 func DurableKeys(r *diagnosis.Report, s *scheduler.Scheduler) {
 	for topic, report := range s.Reports() {
-		if report.Failing > 0 || report.Delay > 0 {
+		if report.Failing > 0 || report.Delay > 0 || report.HealthyKeys > 0 || report.GaveUpLately > 0 {
 			r.AddWork(topic.Group, topic.Kind, workOf(topic.Kind, report))
 		}
 	}
@@ -18,7 +18,10 @@ func DurableKeys(r *diagnosis.Report, s *scheduler.Scheduler) {
 
 // workOf returns what `status` needs to know of a kind of work.
 func workOf(kind string, r scheduler.Report) diagnosis.Work {
-	w := diagnosis.Work{Failing: r.Failing - r.Unhandled, Unhandled: r.Unhandled, TimedOut: r.TimedOut, Moved: r.Moved, Delay: r.Delay}
+	w := diagnosis.Work{
+		Failing: r.Failing - r.Unhandled, Unhandled: r.Unhandled, TimedOut: r.TimedOut, Moved: r.Moved, Parked: r.Parked, Delay: r.Delay,
+		Retrying: r.Retrying, FailingKeys: r.FailingKeys, HealthyKeys: r.HealthyKeys, GaveUp: r.GaveUpLately, IsStalled: r.IsStalled,
+	}
 	if kind != durablekeys.KindResult { // a result does not wait for the slots of tasks
 		w.Late = r.Late
 	}
