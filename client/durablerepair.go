@@ -30,7 +30,8 @@ type DurableChange struct {
 	// of the values of a large replacement), delete (removes the values and the alarm, and empties the stored responses),
 	// erase (deletes the key, and keeps restores from bringing it back; from feature level 17),
 	// ring-alarm, cancel-alarm, retry-messages, discard-messages, retry-tasks, cancel-tasks, discard-tasks (deletes tasks and
-	// their results), pause (holds the messages to the key, and its alarm) or resume.
+	// their results), retry-closings and discard-closings (for the closing turns of listeners; from feature level 17),
+	// pause (holds the messages to the key, and its alarm) or resume.
 	Action string `json:"action"`
 	// ID makes the change safe to repeat for 5 minutes. It has up to 64 bytes, and the parts of a replacement share one.
 	// By default it derives from the Idempotency-Key, or is random.
@@ -49,7 +50,7 @@ type DurableChange struct {
 	ToBase64 string `json:"toBase64,omitempty"`
 	// ToGroup is that receiver's group, if it is another one.
 	ToGroup string `json:"toGroup,omitempty"`
-	// Message is the ID of the one message or task to discard or cancel; omitted for all.
+	// Message is the ID of the one message, task or listener to discard or cancel; omitted for all.
 	Message string `json:"message,omitempty"`
 }
 
@@ -57,7 +58,7 @@ type DurableChange struct {
 type DurableChangeResult struct {
 	// Revision is the key's revision after the change.
 	Revision uint64 `json:"revision"`
-	// Messages counts the messages or tasks that were retried, cancelled or discarded.
+	// Messages counts the messages, tasks or closing turns that were retried, cancelled or discarded.
 	Messages int `json:"messages,omitempty"`
 	// HasMore is true if there were too many messages for one change.
 	HasMore bool `json:"hasMore,omitempty"`

@@ -51,6 +51,9 @@ const (
 	CancelTasks Action = "cancel-tasks"
 	// DiscardTasks deletes tasks and results, so that the key gets none.
 	DiscardTasks Action = "discard-tasks"
+	// RetryClosings makes the key's failing closing turns due now, and DiscardClosings deletes closing turns. Both need feature level 17.
+	RetryClosings   Action = "retry-closings"
+	DiscardClosings Action = "discard-closings"
 )
 
 // Deletes reports whether the action deletes a key whole.
@@ -75,7 +78,7 @@ type Repair struct {
 	// Part counts the earlier parts of a replacement, and Alarm is its alarm; zero for none.
 	Part  int
 	Alarm time.Time
-	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task.
+	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task or a listener.
 	To, Message string
 	// ToGroup is that receiver's group; "" for the key's own.
 	ToGroup string

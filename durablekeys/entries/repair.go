@@ -33,7 +33,7 @@ func CheckRepair(r *durablekeys.Repair) error {
 
 	isReplacement := r.Action == durablekeys.Stage || r.Action == durablekeys.Replace
 	isOfMessages := r.Action == durablekeys.RetryMessages || r.Action == durablekeys.DiscardMessages
-	takesID := r.Action == durablekeys.DiscardMessages || r.Action == durablekeys.CancelTasks || r.Action == durablekeys.DiscardTasks
+	takesID := slices.Contains([]durablekeys.Action{durablekeys.DiscardMessages, durablekeys.CancelTasks, durablekeys.DiscardTasks, durablekeys.DiscardClosings}, r.Action)
 	switch {
 	case repairs[r.Action] == nil:
 		return fsm.Errorf(fsm.Invalid, "", "", "%.40q is not an action", r.Action)
@@ -112,6 +112,8 @@ var repairs = map[durablekeys.Action]func(*repair) error{
 	durablekeys.RetryTasks:      (*repair).retryTasks,
 	durablekeys.CancelTasks:     (*repair).cancelTasks,
 	durablekeys.DiscardTasks:    (*repair).discardTasks,
+	durablekeys.RetryClosings:   (*repair).retryClosings,
+	durablekeys.DiscardClosings: (*repair).discardClosings,
 }
 
 // repair carries out a repair, unless its receipt shows that it has taken effect.

@@ -113,6 +113,11 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 			return entries.Progress{}, err
 		}
 	}
+	if r.Action == durablekeys.RetryClosings || r.Action == durablekeys.DiscardClosings {
+		if err := b.checkLevel("repairing closing turns", "deploy a version that replies to them"); err != nil {
+			return entries.Progress{}, err
+		}
+	}
 	if r.ToGroup == b.group {
 		r.ToGroup = ""
 	}

@@ -1,6 +1,7 @@
 package turns_test
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -57,5 +58,38 @@ func TestAFirstFrameHasTheLimitOfAStoredResponse(t *testing.T) {
 			t.Errorf("got the listener %v and the error %v", l, err)
 		}
 		w.wantRoom("a", 0)
+	})
+}
+
+func TestOperatorsRetryAndDiscardClosingTurns(t *testing.T) {
+	withChat(t, func(t *testing.T, w *world, _ *chat) {
+		w.beforeRuns(func(_ context.Context, run turn) error {
+			if run.Kind == durablekeys.KindClose {
+				return fsm.Errorf(durablekeys.BadReply, "", "", "the handler has a bug")
+			}
+			return nil
+		})
+		w.open("a")
+		for _, key := range []string{"a", "a", "b"} {
+			w.open(key).Close(durablekeys.ByClient)
+		}
+		pass(2 * time.Minute)
+
+		unknown := durablekeys.Repair{Key: "a", Action: durablekeys.DiscardClosings, Message: "unknown", ID: "1"}
+		if err := w.tryRepair(repairerOf(w.Nodes()["n1"]), unknown).Err; fsm.KindOf(err) != fsm.NotFound {
+			t.Errorf("discarding an unknown closing turn gives %v", err)
+		}
+		discarded := w.repair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardClosings})
+		w.beforeRuns(func(context.Context, turn) error { return nil })
+		retried := w.repair(durablekeys.Repair{Key: "b", Action: durablekeys.RetryClosings})
+		pass(100 * time.Millisecond)
+		w.wantRoom("b", 0, "null client")
+
+		pass(2 * time.Minute)
+		w.wantRoom("a", 3)
+		details, err := w.Nodes()["n1"].Store.DurableKeys().Inspect(t.Context(), group, "a", durablekeys.Query{Limit: 1})
+		if err != nil || details.Listeners != 1 || discarded.Messages != 2 || retried.Messages != 1 || w.stored("c") != 0 {
+			t.Errorf("%+v are discarded and %+v retried, and the key is %+v: %v", discarded, retried, details, err)
+		}
 	})
 }

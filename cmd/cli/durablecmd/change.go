@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"fmt"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -18,7 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/valuejson"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // changeOf returns a change of a key, which need not be text.
@@ -136,44 +133,4 @@ func alarmVerb(env *command.Env, name, short string, action durablekeys.Action, 
 		})
 	condition = conditionFlag(cmd)
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-// retryVerb makes the command that retries a kind of work.
-func retryVerb(env *command.Env, name, short, example string, action durablekeys.Action, noun string) *cobra.Command {
-	cmd := env.Verb(name+" GROUP KEY", short+" now, also if they are parked", "paceline durable "+name+" "+example, command.Exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			return repairWork(ctx, env.Out, c, args[0], changeOf(args[1], action), "made %s due", "failing "+noun)
-		})
-	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-// repairWork makes a change of a key's work, and prints how much it has reached.
-func repairWork(ctx context.Context, out *output.Printer, c *client.Client, group string, change client.DurableChange, outcome, noun string) error {
-	count, err := applyToAll(ctx, c, group, change, noun)
-	if err != nil {
-		return err
-	}
-	return out.Say(outcome, format.Count(count, noun))
-}
-
-// maxRounds bounds the changes for one key, whose program may keep sending. It is enough for the fullest outbox.
-const maxRounds = 10_000
-
-// applyToAll repeats a change until it has reached all work that it selects, and returns how much that was.
-func applyToAll(ctx context.Context, c *client.Client, group string, change client.DurableChange, noun string) (count int, err error) {
-	for range maxRounds {
-		result, err := apply(ctx, c, group, change)
-		count += result.Messages
-		if err != nil || !result.HasMore {
-			return count, err
-		}
-	}
-	return count, fmt.Errorf("stopped after %s, because more keep coming", format.Count(count, noun))
-}
-
-func failuresCell(out *output.Printer, failures int, lastError string, nextTry time.Time) string {
-	if failures == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%d (%s), next try %s", failures, lastError, out.Relative(nextTry))
 }

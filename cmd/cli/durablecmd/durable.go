@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
-	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -20,10 +19,8 @@ import (
 // Command makes `paceline durable`.
 func Command(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
-		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableDiscard(env),
-		retryVerb(env, "retry", "Deliver the failing messages of a durable key", "bank anna", durablekeys.RetryMessages, "message"),
-		retryVerb(env, "retry-tasks", "Try the failing tasks and results of a durable key", "shop order-17", durablekeys.RetryTasks, "task"),
-		durableTasks(env), durableCancelTasks(env), durableTurns(env), durableSaveTurn(env),
+		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
+		durableTasks(env), durableRetryTasks(env), durableCancelTasks(env), durableTurns(env), durableSaveTurn(env),
 		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env), durableDropResponses(env))
 	cmd.Long = cmd.Short + `.
 

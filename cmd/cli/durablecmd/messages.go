@@ -45,12 +45,21 @@ func durableMessages(env *command.Env) *cobra.Command {
 }
 
 func durableDiscard(env *command.Env) *cobra.Command {
-	var id, to, toGroup string
+	var id, to, toGroup, kindName string
 	var isAll bool
 	var cmd *cobra.Command
-	cmd = env.Verb("discard GROUP KEY", "Discard waiting messages that a durable key has sent",
-		"paceline durable discard bank anna --id 6f1c0e4d9a7b43f2a1c5d8e0b3f79a26\npaceline durable discard bank anna --to ben", command.Exactly(2),
+	cmd = env.Verb("discard GROUP KEY", "Discard waiting messages that a durable key has sent, or other work of the key",
+		"paceline durable discard bank anna --id 6f1c0e4d9a7b43f2a1c5d8e0b3f79a26\npaceline durable discard bank anna --to ben\n"+
+			"paceline durable discard chat lobby --kind close --all", command.Exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			kind, err := workKindOf(kindName)
+			if err != nil {
+				return err
+			}
+			if kindName != durablekeys.KindMessage && (command.FirstGiven(cmd, "to", "to-group") != "" || (id != "") == isAll) {
+				return exit.Usagef("choose the %ss with --id or --all", kind.noun)
+			}
+
 			// An unset variable must not widen the choice.
 			isBlank := (id == "" && cmd.Flags().Changed("id")) || (to == "" && cmd.Flags().Changed("to"))
 			if isSelective := id != "" || to != ""; isSelective == isAll || isBlank {
@@ -61,20 +70,23 @@ func durableDiscard(env *command.Env) *cobra.Command {
 				return exit.Usagef("--to-group needs the name of a group, and --to")
 			}
 
-			change := changeOf(args[1], durablekeys.DiscardMessages)
+			change := changeOf(args[1], kind.discard)
 			change.Message, change.ToGroup = id, toGroup
 			change.To, change.ToBase64 = textOrBase64(to)
-			return repairWork(ctx, env.Out, c, args[0], change, "discarded %s", "message")
+			return repairWork(ctx, env.Out, c, args[0], change, "discarded %s", kind.noun)
 		})
 	cmd.Long = cmd.Short + `.
 
 What the sender has changed stays, so a discarded transfer is debited and never credited. A message may have taken effect
 just before it is discarded, but none does after the command has succeeded.
 
+The program gets no turn for a discarded task or closing turn, so its values may keep a client that has left.
+
 ` + loopHelp
-	cmd.Flags().StringVar(&id, "id", "", "discard the message with this ID")
+	cmd.Flags().StringVar(&id, "id", "", "discard the message or task with this ID, or the closing turn of this listener")
+	kindFlag(cmd, &kindName)
 	cmd.Flags().StringVar(&to, "to", "", "discard the messages to this key")
 	cmd.Flags().StringVar(&toGroup, "to-group", "", "the group of the key in --to, if it is another one")
-	cmd.Flags().BoolVar(&isAll, "all", false, "discard all waiting messages of the key, including its timers")
+	cmd.Flags().BoolVar(&isAll, "all", false, "discard all of the key's work of that kind; its messages include its timers")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
