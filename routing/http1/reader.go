@@ -3,6 +3,8 @@ package http1
 import (
 	"bytes"
 	"io"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // Reader reads messages from one connection, one after the other: a head, then
@@ -97,18 +99,38 @@ func (r *Reader) ReadRequest(q *Request) error {
 
 // ReadResponse reads the head of the next response, which answers a request of
 // the given method. Its errors are those of ReadRequest.
+//
+// It acknowledges an incomplete response at once, because a server with Nagle's algorithm waits for that before it
+// sends the rest. A response that arrives whole costs no further system call.
 func (r *Reader) ReadResponse(method []byte, p *Response) error {
 	r.begin(statusBadGateway)
-	if !r.limits.TolerantResponses {
-		return r.readHead(nil, p, method)
+	if r.limits.TolerantResponses {
+		r.tolerated = p
+	}
+	if err := r.readHead(nil, p, method); err != nil {
+		return err
 	}
 
-	r.tolerated = p
-	err := r.readHead(nil, p, method)
-	if err == nil && (r.irregular || p.mayPrecedeStrayBody(method)) {
+	if r.limits.TolerantResponses && (r.irregular || p.mayPrecedeStrayBody(method)) {
 		p.Close = true
 	}
-	return err
+	if r.expectsMore(p) {
+		socket.AckNow(r.src)
+	}
+	return nil
+}
+
+// expectsMore reports whether the server seems to have more to send for a response whose head has just been read.
+func (r *Reader) expectsMore(p *Response) bool {
+	switch p.Body {
+	case BodyNone:
+		return p.Status < 200
+	case BodyLength:
+		return int64(r.Buffered()) < p.Length
+	case BodyChunked:
+		return !bytes.HasSuffix(r.Peek(r.Buffered()), []byte("\r\n0\r\n\r\n"))
+	}
+	return false // the server closes the connection, which sends the rest
 }
 
 // begin forgets the last head.
@@ -166,6 +188,9 @@ func (r *Reader) readHead(q *Request, p *Response, method []byte) error {
 				return err
 			}
 			seen = len(b)
+		}
+		if p != nil && len(b) > 0 {
+			socket.AckNow(r.src) // see ReadResponse
 		}
 		if err := r.fillHead(); err != nil {
 			if err != io.EOF || len(b) == 0 {

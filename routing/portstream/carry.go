@@ -1,6 +1,7 @@
 package portstream
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/sys/tcpend"
 )
 
@@ -76,6 +78,10 @@ func (l *link) send() (isClean bool) {
 			return false
 		}
 
+		if endsWithLine(frame[headerSize : headerSize+n]) {
+			socket.AckNow(l.socket)
+		}
+
 		l.hasSentMark.Store(isEnd)
 		binary.BigEndian.PutUint16(frame, uint16(n))
 		if _, err := l.stream.Write(frame[:headerSize+n]); err != nil {
@@ -87,6 +93,10 @@ func (l *link) send() (isClean bool) {
 		}
 	}
 }
+
+// endsWithLine reports whether bytes end as an HTTP head, a line of one, or a chunk does. A server with Nagle's algorithm
+// may then hold back the rest until they are acknowledged. A whole reply with a length ends with its JSON instead.
+func endsWithLine(payload []byte) bool { return bytes.HasSuffix(payload, []byte("\r\n")) }
 
 // receive copies from the stream to the socket, and reports whether it has passed on a clean end.
 func (l *link) receive() (isClean bool) {

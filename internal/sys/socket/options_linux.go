@@ -5,6 +5,7 @@ import (
 	"net"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,6 +35,24 @@ func LookUpDevice(device string) (int, error) {
 
 // LimitUnsent bounds the bytes that the kernel holds until the peer opens its window. It ignores errors.
 func LimitUnsent(c *net.TCPConn, bytes int) { setTCPOption(c, unix.TCP_NOTSENT_LOWAT, bytes) }
+
+// AckNow acknowledges what a TCP connection has received, and what it receives until it next sends. Linux delays that by
+// 40 ms on a connection that alternates, and a peer with Nagle's algorithm holds back its next small write meanwhile.
+// It ignores errors, and any other value than a TCP connection.
+func AckNow(c any) {
+	switch c := c.(type) {
+	case *direct:
+		_ = c.raw.Control(setQuickAck)
+	case *net.TCPConn:
+		setTCPOption(c, unix.TCP_QUICKACK, 1)
+	}
+}
+
+// setQuickAck bypasses Go's scheduler, as the other calls of a direct connection do.
+func setQuickAck(fd uintptr) {
+	on := int32(1)
+	_, _, _ = unix.RawSyscall6(unix.SYS_SETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, uintptr(unsafe.Pointer(&on)), unsafe.Sizeof(on), 0)
+}
 
 func limitUnacknowledged(c *net.TCPConn, wait time.Duration) {
 	setTCPOption(c, unix.TCP_USER_TIMEOUT, int(wait.Milliseconds()))

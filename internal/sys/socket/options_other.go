@@ -17,6 +17,9 @@ func LookUpDevice(string) (int, error) { return 0, errors.ErrUnsupported }
 // LimitUnsent does nothing on systems without cgroups.
 func LimitUnsent(*net.TCPConn, int) {}
 
+// AckNow does nothing on systems without TCP_QUICKACK.
+func AckNow(any) {}
+
 // limitUnacknowledged does nothing on systems without TCP_USER_TIMEOUT.
 func limitUnacknowledged(*net.TCPConn, time.Duration) {}
 
