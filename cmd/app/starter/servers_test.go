@@ -117,12 +117,10 @@ func TestTheNodeStarterDeletesNoValueByAccident(t *testing.T) {
 			continue
 		}
 
-		program := writeStarter(t, l)
 		const handler = `const money = (cents) => ({ toJSON: () => cents })
 			const totals = (n) => [40 + n, new Date(n), money(40 + n), new Date(0), null, money(40)]
 			export const handle = (turn) => ({ values: { total: totals(turn.body.n)[turn.body.extra] } })`
-		must(t, os.WriteFile(filepath.Join(filepath.Dir(program), l.Handler), []byte(handler), 0o600))
-		url := start(t, program, "127.0.0.1")
+		url := start(t, writeStarterWith(t, l, handler), "127.0.0.1")
 
 		failsTheTurn(t, url, "0")
 		failsTheTurn(t, url, "1")
@@ -346,11 +344,17 @@ func buildBank(t *testing.T) string {
 }
 
 // writeStarter writes and builds a starter, and returns the path of its program.
-func writeStarter(t *testing.T, l starter.Language) string {
+func writeStarter(t *testing.T, l starter.Language) string { return writeStarterWith(t, l, "") }
+
+// writeStarterWith is writeStarter with another handler, unless that is empty.
+func writeStarterWith(t *testing.T, l starter.Language, handler string) string {
 	tier.RequireProgram(t, l.Tool)
 	dir := filepath.Join(t.TempDir(), "cart")
 	_, err := starter.Starter{Language: l, Example: starter.Cart}.Write(dir)
 	must(t, err)
+	if handler != "" {
+		must(t, os.WriteFile(filepath.Join(dir, l.Handler), []byte(handler), 0o600))
+	}
 
 	build := exec.Command("sh", "-c", l.Build)
 	build.Dir = dir

@@ -1,6 +1,8 @@
 <?php
 // The bank in PHP. Its workers share nothing and need no lock, because a key has one turn at a time.
 
+set_time_limit(0); // The node times each turn. PHP's default would end a task after 30 s of computing.
+
 function handle(array $turn): array
 {
     $balance = $turn['values']['balance'] ?? 100;

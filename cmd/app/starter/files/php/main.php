@@ -1,6 +1,8 @@
 <?php
 // The entry point of PHP's web server, which passes each turn to handler.php.
 
+set_time_limit(0); // The node times each turn. PHP's default would end a task after 30 s of computing.
+
 set_error_handler(function (int $level, string $message, string $file, int $line): bool {
     if ((error_reporting() & $level & ~E_DEPRECATED) === 0) {
         return false;
