@@ -17,8 +17,8 @@ type idleChat struct {
 	audience *audience
 
 	before, after footprint
-	// used is the CPU time of all processes during idleListening.
-	used time.Duration
+	// These are the CPU time of all processes during idleListening, before the listeners have opened and with them.
+	usedWithout, used time.Duration
 }
 
 // measureIdleListeners measures by how much both chats grow. They wait at the same time, which halves the run.
@@ -38,13 +38,20 @@ func measureIdleListeners(ctx context.Context, o *durableOptions, r *report) err
 	}
 	var idle []*idleChat
 	for _, s := range chats {
-		c, began := &idleChat{chatStack: s}, time.Now()
+		idle = append(idle, &idleChat{chatStack: s})
+	}
+	err = spread(len(idle), len(idle), func(_, i int) error { return idle[i].measureEmpty(ctx, o) })
+	if err != nil {
+		return err
+	}
+
+	for _, c := range idle {
+		began := time.Now()
 		if err := c.fill(ctx); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+			return fmt.Errorf("%s: %w", c.name, err)
 		}
 		defer c.audience.close()
-		idle = append(idle, c)
-		o.log("  %s: %d listeners have opened in %.1f s", s.name, idleListeners, time.Since(began).Seconds())
+		o.log("  %s: %d listeners have opened in %.1f s", c.name, idleListeners, time.Since(began).Seconds())
 	}
 
 	if err := pause(ctx, settleMemory); err != nil {
@@ -62,6 +69,11 @@ func measureIdleListeners(ctx context.Context, o *durableOptions, r *report) err
 		c.report(o, r)
 	}
 	return nil
+}
+
+func (c *idleChat) measureEmpty(ctx context.Context, o *durableOptions) (err error) {
+	c.usedWithout, err = c.cpuDuring(o.profiles, "listeners-none", func() error { return pause(ctx, idleListening) })
+	return err
 }
 
 func (c *idleChat) fill(ctx context.Context) (err error) {
@@ -107,6 +119,7 @@ func (c *idleChat) report(o *durableOptions, r *report) {
 	r.add(c.name, key{"listeners", "RSS an idle listener, where it is held", "KiB", median}, (c.after.entries-c.before.entries)*toKiBEach)
 	r.add(c.name, key{"listeners", "the same, in all processes", "KiB", median}, (c.after.all-c.before.all)*toKiBEach)
 	r.add(c.name, key{"listeners", fmt.Sprintf("CPU with %d idle listeners", idleListeners), "ms/s", median}, ms(c.used)/idleListening.Seconds())
+	r.add(c.name, key{"listeners", "the part of it that they add", "ms/s", median}, ms(c.used-c.usedWithout)/idleListening.Seconds())
 	o.log("  %s: the holders' RSS grew from %.0f to %.0f MiB, and that of all processes from %.0f to %.0f MiB",
 		c.name, c.before.entries, c.after.entries, c.before.all, c.after.all)
 }

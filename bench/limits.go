@@ -124,7 +124,7 @@ const (
 
 	idleListeners = 8000
 	idleRooms     = 2000
-	idleListening = 15 * time.Second // after settleMemory, so that each listener of Paceline has had a ping
+	idleListening = 25 * time.Second // in which each listener of Paceline gets one ping
 	wakePause     = time.Millisecond // between the posts that follow
 
 	chatPause    = 20 * time.Millisecond // between the posts of a room under a fault

@@ -22,7 +22,9 @@ type Client struct {
 	// mu guards the pollers with their cohorts, and is held while connections are called.
 	mu      sync.Mutex
 	pollers map[shardID]*poller
-	counts  map[Count]uint64
+	// idle has the idle pollers, by their leader.
+	idle   map[string]map[*idleness]bool
+	counts map[Count]uint64
 	// weights has those of the listeners, by the shard in which they were opened. It leaves the keyspace out.
 	weights map[shardID]int
 }
@@ -35,7 +37,10 @@ type Count struct {
 
 // NewClient returns a client.
 func NewClient(cluster scheduler.Cluster, taker *turns.Client) *Client {
-	return &Client{cluster: cluster, turns: taker, pollers: map[shardID]*poller{}, counts: map[Count]uint64{}, weights: map[shardID]int{}}
+	return &Client{
+		cluster: cluster, turns: taker,
+		pollers: map[shardID]*poller{}, idle: map[string]map[*idleness]bool{}, counts: map[Count]uint64{}, weights: map[shardID]int{},
+	}
 }
 
 // Counts returns the numbers of this process's listeners. Those of a group that handles listeners begin at 0, or no rate would
@@ -167,7 +172,12 @@ func (l *listener) leave() {
 	}
 
 	l.cohort = nil
-	if delete(c.members, l.ID); len(c.members) == 0 && c.poller != nil {
+	delete(c.members, l.ID)
+	switch {
+	case c.poller == nil:
+	case len(c.members) == 0:
 		c.poller.remove(c)
+	default: // or a watch would keep claiming the listener
+		c.poller.noteChange(c.key)
 	}
 }

@@ -51,6 +51,8 @@ func (h *Hub) Serve(ctx context.Context, raw []byte) (_ []byte, err error) {
 	case err != nil:
 	case c.Poll != nil:
 		n, err = h.servePoll(ctx, c.Poll)
+	case c.Watch != nil:
+		n, err = h.serveWatch(ctx, c.Watch)
 	case c.Nudge != "":
 		h.subs.nudge(c.Nudge)
 	case c.End != nil:
@@ -73,7 +75,7 @@ func (h *Hub) servePoll(ctx context.Context, p *poll) (news, error) {
 		return n, err
 	}
 	h.claims.add(p.Listeners)
-	s := h.subs.renew(p)
+	s := h.subs.renew(p, h.cfg.Node)
 	if s == nil {
 		return news{}, errors.New("the leader does not know the poller's last poll")
 	}
@@ -83,8 +85,13 @@ func (h *Hub) servePoll(ctx context.Context, p *poll) (news, error) {
 	for {
 		keys, mustReturn := h.subs.takeWoken(s, p)
 		updates, err := h.look(ctx, p, s, keys)
-		if err != nil || len(updates) > 0 || mustReturn {
+		switch {
+		case err != nil, len(updates) > 0:
 			return news{Updates: updates}, err
+		case p.IsFull:
+			return news{Leader: h.cfg.Node}, nil
+		case mustReturn:
+			return news{}, nil
 		}
 
 		select {

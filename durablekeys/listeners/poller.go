@@ -37,14 +37,17 @@ type poller struct {
 	anyKey string
 
 	cohorts map[string]map[durablekeys.Cursor]*cohort
-	// changed has the keys whose cursors differ from those of the last poll.
+	// changed has the keys whose cursors or listeners differ from those of the last poll.
 	changed map[string]bool
 	polls   uint64
-	// needsFull says that the leader may lack what the last poll had. provenAt is when the last successful full poll began.
+	// needsFull says that the leader may lack what the last poll had. provenAt is when the last successful full poll or watch began.
 	needsFull bool
 	provenAt  time.Time
 	// isWaiting says that a poll may be waiting at the leader, and has not been nudged.
 	isWaiting bool
+	// isQuiet says that the last poll has succeeded without news. idle is nil unless a watch replaces its polls.
+	isQuiet bool
+	idle    *idleness
 }
 
 // pollerFor returns the poller of a shard, which it starts if necessary. The caller has the lock, and adds a cohort.
@@ -67,7 +70,8 @@ func (p *poller) add(c *cohort) {
 		c = merge(c, other)
 	}
 	p.cohorts[c.key][c.cursor], c.poller = c, p
-	p.changed[c.key], p.anyKey = true, c.key
+	p.anyKey = c.key
+	p.noteChange(c.key)
 
 	if p.isWaiting {
 		p.isWaiting = false
@@ -79,7 +83,14 @@ func (p *poller) remove(c *cohort) {
 	if delete(p.cohorts[c.key], c.cursor); len(p.cohorts[c.key]) == 0 {
 		delete(p.cohorts, c.key)
 	}
-	p.changed[c.key], c.poller = true, nil
+	c.poller = nil
+	p.noteChange(c.key)
+}
+
+// noteChange has the next poll name a key.
+func (p *poller) noteChange(key string) {
+	p.changed[key] = true
+	p.resume()
 }
 
 func (p *poller) all() (list []*cohort) {
@@ -93,13 +104,15 @@ func (p *poller) nudge(key string) {
 	_, _ = call{Nudge: p.name}.send(context.Background(), p.client.turns, p.id.group, key) // the poll soon returns anyway
 }
 
-// run polls until the poller has no cohort left, which an outage also causes.
+// run polls until the poller is idle or has no cohort left, which an outage also causes.
 func (p *poller) run() {
 	ctx, pause := context.Background(), time.Duration(0)
 	for q, key := p.next(); q != nil; q, key = p.next() {
-		began := time.Now()
+		began, seen := time.Now(), placementOf(p.client.cluster.State(), keyID{p.id.group, key})
 		n, err := call{Poll: q}.send(ctx, p.client.turns, p.id.group, key)
-		p.settle(q, began, n, err)
+		if isIdle := p.settle(q, began, seen, n, err); isIdle {
+			return
+		}
 
 		if err == nil {
 			pause = 0
@@ -138,8 +151,8 @@ func (p *poller) next() (*poll, string) {
 	return q, p.anyKey
 }
 
-// settle acts on the outcome of a poll.
-func (p *poller) settle(q *poll, began time.Time, n news, err error) {
+// settle acts on the outcome of a poll, and reports whether the poller has become idle. seen is from before the poll.
+func (p *poller) settle(q *poll, began time.Time, seen placement, n news, err error) (isIdle bool) {
 	p.client.mu.Lock()
 	defer p.client.mu.Unlock()
 
@@ -147,6 +160,9 @@ func (p *poller) settle(q *poll, began time.Time, n news, err error) {
 	if q.IsFull && !p.needsFull {
 		p.provenAt = began
 	}
+	wasQuiet := p.isQuiet
+	p.isQuiet = !p.needsFull && len(n.Updates) == 0
+	isIdle = wasQuiet && p.isQuiet && n.Leader != "" && len(p.changed) == 0
 
 	switch {
 	case p.needsFull && time.Since(p.provenAt) >= maxOutage:
@@ -158,9 +174,12 @@ func (p *poller) settle(q *poll, began time.Time, n news, err error) {
 			p.remove(c)
 			p.client.pollerFor(shardOf(p.id.group, p.id.keyspace, n.Shards, c.key), p.provenAt).add(c)
 		}
+	case isIdle:
+		p.becomeIdle(n.Leader, seen)
 	case err == nil:
 		p.apply(n.Updates)
 	}
+	return isIdle
 }
 
 // apply advances the cohorts. They merge only afterwards, so that none gets two updates.

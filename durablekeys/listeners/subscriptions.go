@@ -15,7 +15,7 @@ type keyID struct{ group, key string }
 // subscription is what a leader remembers of one poller.
 type subscription struct {
 	group string
-	// number and polledAt are those of its last poll.
+	// number is that of its last poll, and polledAt when the last poll or watch came.
 	number   uint64
 	polledAt time.Time
 	keys     map[string]*subscribedKey
@@ -23,6 +23,15 @@ type subscription struct {
 	woken    map[string]bool
 	isNudged bool
 	signal   chan struct{}
+
+	// These are from its last full poll.
+	anyKey    string
+	placement placement
+	listeners []string
+	// watches has the signals of the waiting watches that name it.
+	watches []chan struct{}
+	// isIdle says that a watch has named it since its last poll, and wasWatched that one has since the last walk.
+	isIdle, wasWatched bool
 }
 
 type subscribedKey struct {
@@ -32,9 +41,17 @@ type subscribedKey struct {
 	shownBytes int
 }
 
+// notify signals its poll and its watches. The caller has the lock.
 func (s *subscription) notify() {
+	raise(s.signal)
+	for _, signal := range s.watches {
+		raise(signal)
+	}
+}
+
+func raise(signal chan struct{}) {
 	select {
-	case s.signal <- struct{}{}:
+	case signal <- struct{}{}:
 	default:
 	}
 }
@@ -46,8 +63,8 @@ type subscriptions struct {
 	byKey    map[keyID][]*subscription
 }
 
-// renew applies a poll to its subscription. It returns nil for one that is delayed, or that builds on an unknown one.
-func (all *subscriptions) renew(p *poll) *subscription {
+// renew applies a poll to its subscription at a node. It returns nil for one that is delayed, or that builds on an unknown one.
+func (all *subscriptions) renew(p *poll, node string) *subscription {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 
@@ -63,6 +80,7 @@ func (all *subscriptions) renew(p *poll) *subscription {
 		return nil
 	}
 	s.number, s.polledAt = p.Number, time.Now()
+	s.isIdle = false
 
 	named := map[string]bool{}
 	for _, k := range p.Keys {
@@ -78,6 +96,11 @@ func (all *subscriptions) renew(p *poll) *subscription {
 			all.setCursors(s, key, nil)
 		}
 	}
+
+	if len(p.Keys) > 0 {
+		s.anyKey = string(p.Keys[0].Key)
+	}
+	s.placement, s.listeners = placement{p.Keyspace, p.Shards, node}, p.Listeners
 	return s
 }
 
@@ -111,11 +134,13 @@ func (all *subscriptions) wake(k keyID) {
 	}
 }
 
-// wakeOwn leaves a key to a poller's next poll.
+// wakeOwn has one poller read a key again.
 func (all *subscriptions) wakeOwn(s *subscription, key string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+
 	s.woken[key] = true
+	s.notify()
 }
 
 // nudge makes a poller's present or next poll return.
@@ -173,8 +198,8 @@ func (all *subscriptions) takeKey(s *subscription, key string) ([]durablekeys.Cu
 	return k.cursors, shown
 }
 
-// forgetIdle drops the subscriptions whose pollers have gone elsewhere.
-func (all *subscriptions) forgetIdle() {
+// forgetAbsent drops the subscriptions whose pollers have gone elsewhere.
+func (all *subscriptions) forgetAbsent() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 

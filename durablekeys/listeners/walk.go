@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// claims has the listeners that full polls have named since the last walk.
+// claims has the listeners that full polls and watches have named since the last walk.
 type claims struct {
 	mu  sync.Mutex
 	ids map[string]bool
@@ -39,12 +39,17 @@ func (c *claims) take() (ids map[string]bool) {
 	return ids
 }
 
-// Run ends the listeners that no node holds, until ctx ends. It counts walks and not time, so that a new leader, or one that
-// was frozen, grants the whole grace period.
+// Run checks the watched keys, and ends the listeners that no node holds, until ctx ends. It counts walks and not time, so that
+// a new leader, or one that was frozen, grants the whole grace period.
 func (h *Hub) Run(ctx context.Context) {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	checks.Go(func() { h.runChecks(ctx) }) // a walk can wait for long
+
 	var missed map[string]int
 	for async.Sleep(ctx, fullEvery) {
-		h.subs.forgetIdle()
+		h.claims.add(h.subs.takeWatchedListeners())
+		h.subs.forgetAbsent()
 		missed = h.walk(ctx, missed)
 	}
 }

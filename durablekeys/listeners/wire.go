@@ -17,9 +17,11 @@ import (
 const (
 	// pollWait is how long a poll waits for news.
 	pollWait = time.Second
-	// fullEvery is the interval of an entry's full polls, and of a leader's walks.
+	// fullEvery is the interval of an entry's full polls and watches, and of a leader's walks.
 	fullEvery = 5 * time.Second
-	// maxOutage is after how long without a successful full poll an entry closes its connections.
+	// moveCheck is how often both ends of a watch compare its shards with their states.
+	moveCheck = 50 * time.Millisecond
+	// maxOutage is after how long without a successful full poll or watch an entry closes its connections.
 	maxOutage = 30 * time.Second
 	// maxMissed is after how many walks in a row a leader ends a listener that no poll has named. They outlast maxOutage.
 	maxMissed = 8
@@ -35,7 +37,8 @@ func weightOf(key string) int { return 128 + base64.StdEncoding.EncodedLen(len(k
 
 // call has one of its fields.
 type call struct {
-	Poll *poll `json:"poll,omitempty"`
+	Poll  *poll  `json:"poll,omitempty"`
+	Watch *watch `json:"watch,omitempty"`
 	// Nudge names a poller whose poll is to return at once, because it has further changes.
 	Nudge    string        `json:"nudge,omitempty"`
 	End      *ending       `json:"end,omitempty"`
@@ -63,13 +66,23 @@ type keyCursors struct {
 	Cursors []durablekeys.Cursor `json:"cursors,omitempty"`
 }
 
-// news is the response to a poll. It has one of its fields, or none.
+// watch waits until one of some idle pollers has a reason to poll.
+type watch struct {
+	// Pollers has the number of each one's last poll, which was full.
+	Pollers map[string]uint64 `json:"pollers"`
+}
+
+// news is the response to a poll or a watch. It has one of its fields, or none.
 type news struct {
 	Updates []update `json:"updates,omitempty"`
 	// Shards is the number of the data's shards, if the poll has another.
 	Shards int `json:"shards,omitempty"`
 	// IsGone says that the data has been deleted or restored.
 	IsGone bool `json:"gone,omitempty"`
+	// Leader names the node that has found nothing for a full poll, and offers to serve a watch. Release 0.8.0 offers none.
+	Leader string `json:"leader,omitempty"`
+	// Resume has the pollers of a watch that must poll again.
+	Resume map[string]bool `json:"resume,omitempty"`
 }
 
 // update is for the listeners of a key that have one cursor.

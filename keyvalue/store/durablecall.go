@@ -14,7 +14,7 @@ import (
 // callTurn runs a turn, which waits in its key's queue, and then for its program.
 const callTurn = rpc.QueuedPrefix + "turn"
 
-// watchLeaderEvery is how often a slow call checks whether its node still leads.
+// watchLeaderEvery is how often a slow call checks whether its node still leads. All such calls share one wakeup.
 const watchLeaderEvery = 50 * time.Millisecond
 
 // HandleTurns implements [turns.Backend].
@@ -31,7 +31,7 @@ func (d durableKeys) CallLeader(ctx context.Context, group, key string, call []b
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch := time.AfterFunc(watchDropAfter, func() {
-		for entries.LeaderOf(c.State(), group, key) == node && async.Sleep(ctx, watchLeaderEvery) {
+		for entries.LeaderOf(c.State(), group, key) == node && async.Tick(ctx, watchLeaderEvery) {
 		}
 		cancel()
 	})
