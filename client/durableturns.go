@@ -62,6 +62,8 @@ type DurableTurn struct {
 	Status int `json:"status,omitempty"`
 	// Error says why it has failed, unless Status does.
 	Error string `json:"error,omitempty"`
+	// TaskResult is the start of the JSON that a task has replied as its result: at most 120 characters, and then "…".
+	TaskResult string `json:"taskResult,omitempty"`
 	// Savable is true if it has failed, and a node still has the JSON that its program got.
 	Savable bool `json:"savable,omitempty"`
 
@@ -75,7 +77,7 @@ type DurableTurn struct {
 	Started []DurableTurnLink `json:"started,omitempty"`
 	// Responded has its late responses to deferred requests.
 	Responded []DurableTurnResponse `json:"responded,omitempty"`
-	// Omitted counts the items that did not fit into those lists.
+	// Omitted counts the items that did not fit into those lists, or were erased.
 	Omitted int `json:"omitted,omitempty"`
 }
 

@@ -48,10 +48,23 @@ type ErasurePlace struct {
 
 // EraseDeletedValues has every node remove the deleted and overwritten values of durable keys from its files, and returns the
 // progress after a few seconds. Pass no ID at first, and repeat the call with the result's ID until that is confirmed.
-// It needs the right to delete the keyspace GROUP-data, which need not exist any more.
+// It needs the right to delete the keyspace GROUP-data, which need not exist any more. The nodes clear their whole history of turns.
 func (c *Client) EraseDeletedValues(ctx context.Context, group, id string, opts ...Option) (*Erasure, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-erasure")
 	return c.exchange[Erasure](ctx, http.MethodPost, at, nil, append([]Option{query("id", id), unkeyed}, opts...))
+}
+
+// ErasureRequest names the keys that an erasure is for. It deletes none of them.
+type ErasureRequest struct {
+	// KeysBase64 are up to 256 base64-encoded keys. The nodes remove only what concerns those from their history of turns.
+	// Without keys, and below feature level 17, they clear that for all groups. Each repeat of the request needs the same keys.
+	KeysBase64 []string `json:"keysBase64,omitempty"`
+}
+
+// EraseDeletedKeys is [Client.EraseDeletedValues] for some deleted keys, and keeps the history of the others.
+func (c *Client) EraseDeletedKeys(ctx context.Context, group, id string, r ErasureRequest, opts ...Option) (*Erasure, error) {
+	at := path("keyspaces", fsm.DurableDataName(group), "durable-erasure")
+	return c.exchange[Erasure](ctx, http.MethodPost, at, r, append([]Option{query("id", id), unkeyed}, opts...))
 }
 
 // ErasedKeysQuery asks which of some durable keys the cluster has erased.

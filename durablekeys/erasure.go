@@ -11,10 +11,17 @@ const ErasedWithin = 24 * time.Hour
 // Eraser removes deleted and overwritten values from the files of the nodes' stores.
 type Eraser interface {
 	// Force has each store erase the values that were deleted before it first saw an ID, and returns how far each has come,
-	// sorted by node. The caller repeats it with the same ID until all have confirmed.
-	Force(ctx context.Context, id string) ([]NodeErasure, error)
+	// sorted by node. The caller repeats it with the same ID until all have confirmed. Each confirmation also removes
+	// some keys from the node's history of turns.
+	Force(ctx context.Context, id string, keys ErasedKeys) ([]NodeErasure, error)
 	// Backlog describes what this node has not erased yet. It is zero in the first minutes after the node's return.
 	Backlog() ErasureBacklog
+}
+
+// ErasedKeys are the keys that a forced erasure is for. Without any, it may be for all keys of all groups. Nodes exchange it as JSON.
+type ErasedKeys struct {
+	Group string   `json:"group"`
+	Keys  [][]byte `json:"keys"`
 }
 
 // NodeErasure is how far one node has come with a forced erasure. Nodes exchange it as JSON.

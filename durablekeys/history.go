@@ -42,6 +42,8 @@ type TurnRecord struct {
 	Result string `json:"result"`
 	Status int    `json:"status,omitempty"`
 	Error  string `json:"error,omitempty"`
+	// TaskEnding is the start of the JSON of a task's result, or of the error with which it gave up.
+	TaskEnding string `json:"ending,omitempty"`
 
 	// Changed and Deleted have names of values. Alarm is "set", "cancelled" or "". Omitted counts what the four lists lack.
 	Changed   []string       `json:"changed,omitempty"`

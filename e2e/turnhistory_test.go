@@ -118,9 +118,16 @@ func TestFromACustomersKeyToAFailingTest(t *testing.T) {
 
 	s.run("durable", "erase", "shop", "anna", "--discard-messages")
 	for _, key := range [][]string{nil, {"anna"}, {"order-40"}, {"order-100"}} {
-		await(`"turns": \[\],\s+"since": "[^"]+"\s+\}`, append([]string{"durable", "turns", "shop", "-o", "json"}, key...)...)
+		if out := s.run(append([]string{"durable", "turns", "shop", "-o", "json"}, key...)...); strings.Contains(out, "anna") {
+			t.Errorf("after the erasure, the history of %v has\n%s", key, out)
+		}
 	}
+	await(`message from an erased key`, "durable", "turns", "shop", "order-100")
+	await(`POST /customers/ben .* sent to order-96`, "durable", "turns", "shop", "ben")
 	s.expectCommand(4, "api POST /v1/keyspaces/shop-data/durable-saved-turn?key=order-40&id="+id)
+
+	s.run("durable", "erase", "shop")
+	await(`"turns": \[\],`, "durable", "turns", "shop", "ben", "-o", "json")
 }
 
 // TestDevReplaysASavedTurn runs a turn that fails, and the same after a fix. A committed one would also deliver its message.

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/durablekeystest"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
@@ -49,6 +51,36 @@ func TestErasureIsConfirmedOnlyByAllNodes(t *testing.T) {
 			t.Error("a new erasure has the ID of the last one")
 		}
 	})
+}
+
+// namedEraser keeps the keys of its last erasure.
+type namedEraser struct {
+	durablekeystest.Eraser
+	keys durablekeys.ErasedKeys
+}
+
+func (e *namedEraser) Force(_ context.Context, _ string, keys durablekeys.ErasedKeys) ([]durablekeys.NodeErasure, error) {
+	e.keys = keys
+	return e.Eraser, nil
+}
+
+func TestAnErasureNamesKeysOfItsOwnGroup(t *testing.T) {
+	eraser, trail := &namedEraser{}, &httpapitest.Audit{}
+	a := newAPI(t, func(c *httpapi.Config) { c.Eraser, c.Audit = eraser, trail })
+
+	want[client.Erasure](t, a.do(http.MethodPost, "/v1/keyspaces/gone-data/durable-erasure", `{"keysBase64": ["YW5uYQ==", "/w=="]}`), 200)
+	if got := fmt.Sprintf("%q", eraser.keys); got != `{"gone" ["anna" "\xff"]}` {
+		t.Errorf("the erasure has named %s", got)
+	}
+	records, err := trail.List(t.Context(), client.AuditQuery{})
+	must(t, err)
+	if text, _ := json.Marshal(records); strings.Contains(string(text), "anna") || strings.Contains(string(text), "YW5uYQ") {
+		t.Errorf("the trail has %s", text)
+	}
+
+	for _, keys := range []string{`""`, `"?"`, strings.Repeat(`"YQ==",`, 256) + `"YQ=="`} {
+		problem(t, a.do(http.MethodPost, erasurePath, `{"keysBase64": [`+keys+`]}`), 422, fsm.Invalid)
+	}
 }
 
 // `set-aside list` never shows the files of a damaged store, so it must not be the way to check them.

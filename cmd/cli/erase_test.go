@@ -12,7 +12,7 @@ type drainedAreDown struct{ cluster *httpapitest.Cluster }
 
 func (drainedAreDown) Backlog() durablekeys.ErasureBacklog { return durablekeys.ErasureBacklog{} }
 
-func (d drainedAreDown) Force(context.Context, string) (nodes []durablekeys.NodeErasure, _ error) {
+func (d drainedAreDown) Force(context.Context, string, durablekeys.ErasedKeys) (nodes []durablekeys.NodeErasure, _ error) {
 	for name, n := range d.cluster.State().Nodes.All() {
 		if n.Drained() {
 			nodes = append(nodes, durablekeys.NodeErasure{Node: name, IsDown: true, Obstacle: "it is down"})

@@ -42,7 +42,7 @@ func (n *Node) newStore() error {
 	cfg := store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log,
 		Open: n.env.OpenStore, Directory: n.env.StoreDirectory, MemoryLimit: n.cfg.StoreMemoryMiB << 20,
-		OnErasure:     n.pastTurns.Clear,
+		OnErasure:     n.pastTurns.Erase,
 		SetAsidePaths: func() []string { return setAsidePaths(logDir, copies) },
 		LostLogs:      func() map[string]uint64 { return firstLostIndexes(n.lostLogs) },
 	}

@@ -10,7 +10,9 @@ import (
 type Eraser []durablekeys.NodeErasure
 
 // Force implements [durablekeys.Eraser].
-func (e Eraser) Force(context.Context, string) ([]durablekeys.NodeErasure, error) { return e, nil }
+func (e Eraser) Force(context.Context, string, durablekeys.ErasedKeys) ([]durablekeys.NodeErasure, error) {
+	return e, nil
+}
 
 // Backlog implements [durablekeys.Eraser].
 func (Eraser) Backlog() durablekeys.ErasureBacklog { return durablekeys.ErasureBacklog{} }

@@ -12,6 +12,7 @@ const SavedJSON = `{"id":"cc00000000000003","key":"stock","kind":"message","from
 
 // TurnHistory has the same turns in every group. The key alice has paid, which has sent a message to order, one to the group
 // billing, and one that has not run. The key order has sent one that keeps failing at stock. The key bob has sent one that fails, and its own turn is lost.
+// The key trip has a task with a result, and one that gave up.
 type TurnHistory struct{}
 
 func someTurns() []durablekeys.TurnRecord {
@@ -31,6 +32,10 @@ func someTurns() []durablekeys.TurnRecord {
 			CausedBy: new(message(large, "", "bob")), Size: 2 * durablekeys.MaxSavedTurn},
 		{Key: []byte("stock"), ID: stock, Kind: "message", Cause: "message from order", Result: durablekeys.TurnFailed, Status: 500, Count: 3,
 			CausedBy: new(message(stock, "", "order")), Size: len(SavedJSON), IsSavable: true},
+		{Key: []byte("trip"), ID: "f100000000000006", Kind: "task", Cause: "task hotel, attempt 1", Result: durablekeys.TurnCommitted, Status: 200, Count: 1,
+			TaskEnding: "{\"refused\":\"\x1b[2J\"}"},
+		{Key: []byte("trip"), ID: "f200000000000007", Kind: "task", Cause: "task car, attempt 1", Result: durablekeys.TurnFailed, Status: 200, Count: 1,
+			Error: "the task gave up", TaskEnding: "no licence"},
 	}
 }
 

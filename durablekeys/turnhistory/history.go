@@ -45,10 +45,15 @@ type Cluster interface {
 type History struct {
 	cluster Cluster
 
+	// erasing lets one erasure run at a time, or one would put back what another has removed. It is taken before mu.
+	erasing sync.Mutex
+
 	mu                          sync.Mutex
 	successes, failures, inputs *pool
-	// since is when it was last empty, by the cluster's clock. clearedAt is the last erasure, by the node's.
+	// since is when it was last empty, by the cluster's clock. A turn that has arrived until clearedAt, by the node's, leaves no record.
 	since, clearedAt time.Time
+	// erasures are the recent ones that have named keys, the oldest first.
+	erasures []*erasure
 }
 
 // New returns an empty history.
@@ -63,14 +68,6 @@ func (h *History) reset() {
 	h.failures = newPool(limits{bytes: FailureBudget, keyBytes: keyRecordBytes, keyEntries: KeyFailures})
 	h.inputs = newPool(limits{bytes: JSONBudget, keyBytes: durablekeys.MaxSavedTurn, keyEntries: KeyFailures})
 	h.since = h.cluster.Now()
-}
-
-// Clear forgets all turns, including those that are under way.
-func (h *History) Clear() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.reset()
-	h.clearedAt = time.Now()
 }
 
 // Add records a turn, unless it is a successful GET or HEAD.
@@ -93,14 +90,29 @@ func (h *History) Add(o *turns.Outcome) {
 		return
 	}
 
+	for _, e := range h.erasures {
+		if o.Arrived.After(e.at) {
+			continue
+		}
+		if e.has(o.Group, o.Key) {
+			return
+		}
+
+		// The turn may have read their data from its key's values.
+		input = nil
+		if data, hasChanged := e.redact(o.Group, record.data, true); hasChanged {
+			record.data, record.identity = data, ""
+		}
+	}
+
 	id := keyID{o.Keyspace, o.Key}
 	if o.HasFailed() || o.Result == durablekeys.TurnUnknown {
-		h.failures.add(id, record)
+		h.failures.add(o.Group, id, record)
 	} else {
-		h.successes.add(id, record)
+		h.successes.add(o.Group, id, record)
 	}
 	if input != nil {
-		h.inputs.add(id, input)
+		h.inputs.add(o.Group, id, input)
 	}
 }
 
@@ -132,11 +144,12 @@ func (h *History) Turns(q durablekeys.TurnQuery) durablekeys.TurnRecords {
 	return out
 }
 
-// find returns the entries that a query selects, the IDs of their keys' turns that have JSON, and since when no entry is missing.
-func (h *History) find(q durablekeys.TurnQuery) (entries []*entry, savable map[string]bool, since int64) {
+// find returns copies of the entries that a query selects, the IDs of their keys' turns that have JSON, and since when no entry is missing.
+func (h *History) find(q durablekeys.TurnQuery) (copies []entry, savable map[string]bool, since int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	var entries []*entry
 	if id := (keyID{q.Keyspace, string(q.Key)}); id.name == "" {
 		entries, since = h.failures.newest(q.Keyspace, maxGroupFailures)
 	} else {
@@ -147,12 +160,13 @@ func (h *History) find(q durablekeys.TurnQuery) (entries []*entry, savable map[s
 
 	savable = map[string]bool{}
 	for _, e := range entries {
+		copies = append(copies, *e)
 		inputs, _ := h.inputs.ofKey(e.key.id)
 		for _, input := range inputs {
 			savable[input.identity] = true
 		}
 	}
-	return entries, savable, max(since, h.since.UnixNano())
+	return copies, savable, max(since, h.since.UnixNano())
 }
 
 // SavedTurn returns the JSON of the last failed try of the query's turn.
@@ -167,7 +181,7 @@ func (h *History) SavedTurn(q durablekeys.TurnQuery) durablekeys.SavedTurn {
 	return durablekeys.SavedTurn{Time: timeOf(e.last), JSON: e.data}
 }
 
-// Run drops old JSON, and the turns of data that was deleted or replaced, until ctx ends.
+// Run drops old JSON and erasures, and the turns of data that was deleted or replaced, until ctx ends.
 func (h *History) Run(ctx context.Context) {
 	for async.Sleep(ctx, sweepEvery) {
 		h.sweep()
@@ -184,6 +198,7 @@ func (h *History) sweep() {
 	}
 	isGone := func(keyspace uint64) bool { return !exists[keyspace] }
 
+	h.forgetErasures()
 	h.successes.sweep(isGone, 0)
 	h.failures.sweep(isGone, 0)
 	h.inputs.sweep(isGone, h.cluster.Now().Add(sweepEvery-durablekeys.SavableFor).UnixNano())

@@ -38,7 +38,7 @@ func (f *fixture) Add(o turns.Outcome) { f.History.Add(&o) }
 func (f *fixture) committed(key string) turns.Outcome {
 	f.count++
 	return turns.Outcome{
-		Key: key, Keyspace: 1, ID: fmt.Sprintf("%032x", f.count), Kind: "message", Cause: turnjson.Cause{Kind: "message", From: "anna"}, Version: 1,
+		Group: "shop", Key: key, Keyspace: 1, ID: fmt.Sprintf("%032x", f.count), Kind: "message", Cause: turnjson.Cause{Kind: "message", From: "anna"}, Version: 1,
 		Arrived: time.Now().Add(1), Time: f.cluster.Now().Add(time.Duration(f.count) * time.Microsecond),
 		InQueue: time.Millisecond, InProgram: time.Millisecond, InCommit: time.Millisecond,
 		Result: durablekeys.TurnCommitted, Status: 200, Changed: []durablekeys.Value{{Name: "total", JSON: []byte("1")}},
@@ -130,7 +130,19 @@ func TestUnconfirmedCommitsAndTasksThatGaveUpAreWithTheFailures(t *testing.T) {
 
 	list := f.list("").Records
 	f.want("the unconfirmed turn", []any{list[0].Result, list[0].Status, list[0].Changed}, "[unknown 200 [total]]")
-	f.want("the task", []any{list[1].Result, list[1].Error}, "[failed the task gave up]")
+	f.want("the task", []any{list[1].Result, list[1].Error, list[1].TaskEnding}, "[failed the task gave up ben's card was declined]")
+}
+
+func TestARecordHasTheStartOfATasksResult(t *testing.T) {
+	f := newFixture(t)
+	short, long, failed := f.committed("anna"), f.committed("anna"), f.failed("anna", 1)
+	short.Ending, long.Ending, failed.Ending = `{"refused":"sold out"}`, strings.Repeat("é", 1000), "it is not stored"
+	f.Add(short)
+	f.Add(long)
+	f.Add(failed)
+
+	list := f.list("anna").Records
+	f.want("the results", []string{list[0].TaskEnding, list[1].TaskEnding, list[2].TaskEnding}, []string{short.Ending, strings.Repeat("é", 120) + "…", ""})
 }
 
 func TestOnlyAFailedGETIsKept(t *testing.T) {
@@ -258,7 +270,7 @@ func TestAnErasureAlsoDropsTurnsUnderWay(t *testing.T) {
 		f.Add(f.committed("anna"))
 		pass(time.Second)
 
-		f.Clear()
+		f.Erase(durablekeys.ErasedKeys{})
 		f.Add(running)
 		f.want("after the erasure", []any{f.list("anna").Records, f.saved(ended) + f.saved(running), f.list("anna").Since.After(ended.Time)}, "[[]  true]")
 

@@ -17,7 +17,7 @@ type keyID struct {
 	name     string
 }
 
-// entry is a record, or the JSON of a turn. Only its links change once it is added. Times are in nanoseconds since 1970.
+// entry is a record, or the JSON of a turn. Only an erasure replaces its data. Times are in nanoseconds since 1970.
 type entry struct {
 	data []byte
 	// identity, unless it is empty, lets the entry replace an earlier one of its key. count and first include those.
@@ -31,6 +31,8 @@ type entry struct {
 }
 
 func (e *entry) size() int { return entryOverhead + cap(e.data) + len(e.identity) }
+
+func (e *entry) isRemoved() bool { return e.older == nil }
 
 // keyEntries are those of one key.
 type keyEntries struct {
@@ -85,6 +87,7 @@ func (k *keyEntries) unlink(e *entry) {
 
 // groupEntries are those of one group's data. Package container/list would allocate once more for each.
 type groupEntries struct {
+	name     string
 	keyspace uint64
 	// end closes their ring: its newer neighbour is the oldest entry, and its older one the newest.
 	end   entry
@@ -93,8 +96,8 @@ type groupEntries struct {
 	evicted int64
 }
 
-func newGroupEntries(keyspace uint64) *groupEntries {
-	g := &groupEntries{keyspace: keyspace}
+func newGroupEntries(name string, keyspace uint64) *groupEntries {
+	g := &groupEntries{name: strings.Clone(name), keyspace: keyspace}
 	g.end.older, g.end.newer = &g.end, &g.end
 	return g
 }
@@ -106,7 +109,10 @@ func (g *groupEntries) push(e *entry) {
 	e.older.newer, e.newer.older = e, e
 }
 
-func (g *groupEntries) unlink(e *entry) { e.older.newer, e.newer.older = e.newer, e.older }
+func (g *groupEntries) unlink(e *entry) {
+	e.older.newer, e.newer.older = e.newer, e.older
+	e.older, e.newer = nil, nil
+}
 
 // pool keeps entries within a budget of bytes.
 type pool struct {
@@ -120,8 +126,8 @@ type pool struct {
 func newPool(l limits) *pool { return &pool{limits: l, keys: map[keyID]*keyEntries{}} }
 
 // add keeps an entry, and evicts older ones: first those past its key's limits, and then those of the largest group.
-func (p *pool) add(id keyID, e *entry) {
-	k := p.keyFor(id)
+func (p *pool) add(group string, id keyID, e *entry) {
+	k := p.keyFor(group, id)
 	replaced := k.find(e.identity)
 	e.key = k
 	k.push(e)
@@ -146,14 +152,14 @@ func (p *pool) add(id keyID, e *entry) {
 }
 
 // keyFor returns the entries of a key, and adds the key and its group if they are new.
-func (p *pool) keyFor(id keyID) *keyEntries {
+func (p *pool) keyFor(group string, id keyID) *keyEntries {
 	if k := p.keys[id]; k != nil {
 		return k
 	}
 
 	g := p.group(id.keyspace)
 	if g == nil {
-		g = newGroupEntries(id.keyspace)
+		g = newGroupEntries(group, id.keyspace)
 		p.groups = append(p.groups, g)
 	}
 
@@ -189,6 +195,23 @@ func (p *pool) remove(e *entry) {
 		delete(p.keys, k.id)
 		p.charge(k, -k.size())
 	}
+}
+
+// rewrite gives an entry other data. It drops the identity, which may repeat a part of the old data.
+func (p *pool) rewrite(e *entry, data []byte) {
+	before := e.size()
+	e.data, e.identity = data, ""
+	p.charge(e.key, e.size()-before)
+}
+
+// all returns its entries.
+func (p *pool) all() (list []pooled) {
+	for _, g := range p.groups {
+		for e := g.oldest(); e != &g.end; e = e.newer {
+			list = append(list, pooled{e, p})
+		}
+	}
+	return list
 }
 
 // sweep deletes the groups that are gone, and the entries before a time.

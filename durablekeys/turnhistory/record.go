@@ -1,6 +1,8 @@
 package turnhistory
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -21,7 +23,7 @@ const (
 	maxError = 300
 )
 
-// appendRecord appends the record of a turn, without its key and times. It takes nothing from a header, a body or a response.
+// appendRecord appends the record of a turn, without its key and times. It takes nothing from a header, a request's body or a response.
 func appendRecord(b []byte, o *turns.Outcome) []byte {
 	result, status, failure := endingOf(o)
 	omitted := max(0, len(o.Changed)-maxNames)
@@ -29,7 +31,7 @@ func appendRecord(b []byte, o *turns.Outcome) []byte {
 		omitted += max(0, count-maxLinks)
 	}
 
-	b = appendTexts(b, o.ID, o.Kind, o.TraceID, o.Cause.String(), result, failure, alarmOf(o))
+	b = appendTexts(b, o.ID, o.Kind, o.TraceID, o.Cause.String(), result, failure, alarmOf(o), taskEndingOf(o))
 	b = appendNumbers(b, int64(o.Version), int64(status), int64(len(o.JSON)), int64(omitted))
 	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit))
 	b = appendChanges(b, o.Changed[:min(len(o.Changed), maxNames)])
@@ -49,11 +51,12 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 	}
 
 	r.ID, r.Kind, r.TraceID, r.Cause, r.Result, r.Error, r.Alarm = text(), text(), text(), text(), text(), text(), text()
+	r.TaskEnding = text()
 	r.Version, r.Status, r.Size, r.Omitted = number(), number(), number(), number()
 	r.InQueue, r.InProgram, r.InCommit = duration(), duration(), duration()
 
 	for range number() {
-		if name, size := text(), number(); size == 0 {
+		if name, isSet := text(), number(); isSet == 0 {
 			r.Deleted = append(r.Deleted, name)
 		} else {
 			r.Changed = append(r.Changed, name)
@@ -72,6 +75,32 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 	return r
 }
 
+// encodeRecord is the inverse of [readRecord].
+func encodeRecord(r *durablekeys.TurnRecord) []byte {
+	b := appendTexts(nil, r.ID, r.Kind, r.TraceID, r.Cause, r.Result, r.Error, r.Alarm, r.TaskEnding)
+	b = appendNumbers(b, int64(r.Version), int64(r.Status), int64(r.Size), int64(r.Omitted))
+	b = appendNumbers(b, int64(r.InQueue), int64(r.InProgram), int64(r.InCommit))
+
+	b = appendNumbers(b, int64(len(r.Changed)+len(r.Deleted)))
+	for _, name := range r.Changed {
+		b = appendNumbers(appendTexts(b, name), 1)
+	}
+	for _, name := range r.Deleted {
+		b = appendNumbers(appendTexts(b, name), 0)
+	}
+
+	b = appendNumbers(b, int64(len(r.Responded)))
+	for _, late := range r.Responded {
+		b = appendNumbers(appendTexts(b, late.To), int64(late.Status))
+	}
+
+	cause := cmp.Or(r.CausedBy, &durablekeys.TurnLink{})
+	for _, l := range append([]durablekeys.TurnLink{*cause}, r.Started...) {
+		b = link{l.Kind, l.ID, l.Group, string(l.Key), l.Name}.appendTo(b)
+	}
+	return bytes.Clone(b)
+}
+
 // endingOf returns a turn's result, status and error as its record has them.
 func endingOf(o *turns.Outcome) (result string, status int, failure string) {
 	switch {
@@ -79,12 +108,20 @@ func endingOf(o *turns.Outcome) (result string, status int, failure string) {
 		return o.Result, o.Status, shortError(o.Err)
 	case o.Err != nil:
 		return o.Result, 0, shortError(o.Err)
-	case o.GaveUp: // its error is the program's text, and may have a user's data
+	case o.GaveUp:
 		return durablekeys.TurnFailed, o.Status, "the task gave up"
 	case o.Effects.Defers: // no client gets its status
 		return durablekeys.TurnDeferred, 0, ""
 	}
 	return o.Result, o.Status, ""
+}
+
+// taskEndingOf returns the start of the result that a task has replied, or of the error with which it gave up.
+func taskEndingOf(o *turns.Outcome) string {
+	if o.Result != durablekeys.TurnCommitted {
+		return ""
+	}
+	return turnjson.Abbreviate(o.Ending)
 }
 
 func shortError(err error) string { return fmt.Sprintf("%.*s", maxError, durablekeys.MessageOf(err)) }
@@ -99,11 +136,11 @@ func alarmOf(o *turns.Outcome) string {
 	return "set"
 }
 
-// appendChanges appends the names and sizes of values. A deleted one has the size 0.
+// appendChanges appends the names of values, each with 0 if it is deleted, and otherwise 1.
 func appendChanges(b []byte, values []durablekeys.Value) []byte {
 	b = appendNumbers(b, int64(len(values)))
 	for _, v := range values {
-		b = appendNumbers(appendTexts(b, turnjson.Abbreviate(v.Name)), int64(len(v.JSON)))
+		b = appendNumbers(appendTexts(b, turnjson.Abbreviate(v.Name)), int64(min(len(v.JSON), 1)))
 	}
 	return b
 }

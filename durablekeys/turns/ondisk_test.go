@@ -88,7 +88,7 @@ func (w *world) erase() {
 	id := fmt.Sprint(time.Now().UnixNano())
 	w.Until("all nodes have erased", func() bool {
 		pass(100 * time.Millisecond)
-		nodes, err := w.Nodes()["n1"].Store.Eraser().Force(w.t.Context(), id)
+		nodes, err := w.Nodes()["n1"].Store.Eraser().Force(w.t.Context(), id, durablekeys.ErasedKeys{})
 		for _, n := range nodes {
 			if !n.IsConfirmed {
 				return false

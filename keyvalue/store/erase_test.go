@@ -94,7 +94,7 @@ func (w erasing) sweepAlice() {
 // force asks n1 once, and returns what keeps each node that has not confirmed.
 func (w erasing) force(id string) map[string]string {
 	w.t.Helper()
-	nodes, err := w.Nodes()["n1"].Store.Eraser().Force(w.context(), id)
+	nodes, err := w.Nodes()["n1"].Store.Eraser().Force(w.context(), id, durablekeys.ErasedKeys{})
 	if err != nil || len(nodes) != len(w.disks) {
 		w.t.Fatalf("the nodes are %+v: %v", nodes, err)
 	}

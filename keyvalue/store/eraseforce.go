@@ -23,6 +23,17 @@ const (
 // callErase gets the ID of a forced erasure, and returns how far the store has come with it.
 var callErase = rpc.Call[rpc.Text, durablekeys.NodeErasure]{Name: "shard-erase", Timeout: holdsTimeout}
 
+// callEraseKeys is [callErase] for an erasure that names keys. It needs feature level 17.
+var callEraseKeys = rpc.Call[forcedErasure, durablekeys.NodeErasure]{Name: "shard-erase-keys", Timeout: holdsTimeout}
+
+type forcedErasure struct {
+	ID     string                 `json:"id"`
+	Erased durablekeys.ErasedKeys `json:"erased"`
+}
+
+// ErasureObserver gets the keys of a forced erasure that the store is about to confirm.
+type ErasureObserver func(durablekeys.ErasedKeys)
+
 // Eraser returns what removes deleted values of durable keys from the nodes' files (ADR 132).
 func (s *Store) Eraser() durablekeys.Eraser { return clusterEraser{s} }
 
@@ -39,21 +50,25 @@ func (c clusterEraser) Backlog() durablekeys.ErasureBacklog {
 }
 
 // Force implements [durablekeys.Eraser].
-func (c clusterEraser) Force(ctx context.Context, id string) ([]durablekeys.NodeErasure, error) {
-	nodes, err := c.askAll(ctx, id)
+func (c clusterEraser) Force(ctx context.Context, id string, keys durablekeys.ErasedKeys) ([]durablekeys.NodeErasure, error) {
+	nodes, err := c.askAll(ctx, forcedErasure{id, keys})
 	if err != nil || slices.ContainsFunc(nodes, func(n durablekeys.NodeErasure) bool { return !n.IsConfirmed }) {
 		return nodes, err
 	}
 
 	// Until the last node had confirmed, it could have copied a deleted value to one that had responded before.
-	return c.askAll(ctx, id)
+	return c.askAll(ctx, forcedErasure{id, keys})
 }
 
-// askAll sends an ID to every node that has a store, or files of one that does not open.
-func (c clusterEraser) askAll(ctx context.Context, id string) ([]durablekeys.NodeErasure, error) {
+// askAll sends an erasure to every node that has a store, or files of one that does not open.
+func (c clusterEraser) askAll(ctx context.Context, f forcedErasure) ([]durablekeys.NodeErasure, error) {
 	st, err := c.store.cfg.Cluster.StrongState(ctx)
 	if err != nil {
 		return nil, err
+	}
+
+	if st.Level() < fsm.LevelDefaults {
+		f.Erased = durablekeys.ErasedKeys{}
 	}
 
 	var nodes []durablekeys.NodeErasure
@@ -71,7 +86,7 @@ func (c clusterEraser) askAll(ctx context.Context, id string) ([]durablekeys.Nod
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			nodes[n] = c.ask(ctx, id, nodes[n])
+			nodes[n] = c.ask(ctx, f, nodes[n])
 		})
 	}
 	wg.Wait()
@@ -79,13 +94,13 @@ func (c clusterEraser) askAll(ctx context.Context, id string) ([]durablekeys.Nod
 }
 
 // ask completes what is known of a node with its response.
-func (c clusterEraser) ask(ctx context.Context, id string, known durablekeys.NodeErasure) durablekeys.NodeErasure {
+func (c clusterEraser) ask(ctx context.Context, f forcedErasure, known durablekeys.NodeErasure) durablekeys.NodeErasure {
 	if known.IsDown {
 		known.Obstacle = "it is down"
 		return known
 	}
 
-	response, err := callErase.Ask(ctx, c.store.cfg.Cluster.Call, known.Node, rpc.Text(id))
+	response, err := c.send(ctx, f, known.Node)
 	response.Node = known.Node
 	switch {
 	case isClosed(err):
@@ -98,16 +113,28 @@ func (c clusterEraser) ask(ctx context.Context, id string, known durablekeys.Nod
 	return response
 }
 
+func (c clusterEraser) send(ctx context.Context, f forcedErasure, node string) (durablekeys.NodeErasure, error) {
+	if len(f.Erased.Keys) == 0 {
+		return callErase.Ask(ctx, c.store.cfg.Cluster.Call, node, rpc.Text(f.ID))
+	}
+	return callEraseKeys.Ask(ctx, c.store.cfg.Cluster.Call, node, f)
+}
+
 // serveErase responds to [callErase].
-func (s *Store) serveErase(_ context.Context, id rpc.Text) (durablekeys.NodeErasure, error) {
+func (s *Store) serveErase(ctx context.Context, id rpc.Text) (durablekeys.NodeErasure, error) {
+	return s.serveEraseKeys(ctx, forcedErasure{ID: string(id)})
+}
+
+// serveEraseKeys responds to [callEraseKeys].
+func (s *Store) serveEraseKeys(_ context.Context, f forcedErasure) (durablekeys.NodeErasure, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return durablekeys.NodeErasure{}, errClosed()
 	}
 
-	response := e.eraser.requests.ask(string(id), e.eraser.copies.Load())
+	response := e.eraser.requests.ask(f.ID, e.eraser.copies.Load())
 	if response.IsConfirmed && s.cfg.OnErasure != nil {
-		s.cfg.OnErasure()
+		s.cfg.OnErasure(f.Erased)
 	}
 	if s.cfg.SetAsidePaths != nil {
 		response.SetAside = s.cfg.SetAsidePaths()

@@ -91,7 +91,7 @@ type Config struct {
 	// SetAsidePaths returns the directories that have saved replicas or damaged stores, for the report of an erasure.
 	SetAsidePaths func() []string
 	// OnErasure, unless it is nil, is called before each confirmation of a forced erasure.
-	OnErasure func()
+	OnErasure ErasureObserver
 	// SaveCopy is called in the place of SetAside, if it is set. It also gets the deletions, and what the replica proves.
 	SaveCopy func(origin aside.Origin, entries iter.Seq[*Entry]) error
 	// LostLogs returns, by an ID of each loss, from which index this node has given up entries of its Raft log that may have been
@@ -192,6 +192,7 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callRestore, s.serveRestore)
 	cfg.Cluster.Handle(callPull, s.servePull)
 	callErase.Serve(cfg.Cluster, s.serveErase)
+	callEraseKeys.Serve(cfg.Cluster, s.serveEraseKeys)
 	callReshard.Serve(cfg.Cluster, s.serveReshard)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, req []byte) ([]byte, error) {
 		e := s.engine.Load()

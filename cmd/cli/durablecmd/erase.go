@@ -44,7 +44,7 @@ func durableErase(env *command.Env) *cobra.Command {
 				env.Out.Notef("note: group %s has no durable keys; erasing the values of deleted ones", group)
 			}
 
-			w := &erasureWatch{out: env.Out, c: c, group: group}
+			w := &erasureWatch{out: env.Out, c: c, group: group, named: e.named}
 			return cmp.Or(w.run(ctx, cmp.Or(*wait, eraseWait)), e.checkNoneMissing())
 		})
 	cmd.Long = cmd.Short + `.
@@ -52,6 +52,8 @@ func durableErase(env *command.Env) *cobra.Command {
 The keys are deleted as by "paceline durable delete". Every node then writes its whole store again, which removes all
 deleted and overwritten values of durable keys; each node also does that by itself once a day. Without keys, only that
 happens, also after the group's keyspace was deleted.
+
+The history of turns loses what concerns the keys. Without keys, or with more than 256, it is cleared for all groups.
 
 A restore into this cluster leaves the keys out. If a key has no data and was not erased before, the command erases
 the others, and then fails.
@@ -73,6 +75,7 @@ type erasureWatch struct {
 	out   *output.Printer
 	c     *client.Client
 	group string
+	named client.ErasureRequest
 
 	last  client.Erasure
 	shown string // the last line of progress
@@ -93,7 +96,7 @@ func (w *erasureWatch) run(ctx context.Context, limit time.Duration) error {
 	}
 
 	failure := &client.Problem{Title: "Unavailable", Code: fsm.Unavailable, Detail: "the erasure is not confirmed: " + describeErasure(&w.last),
-		Hint: "the nodes go on by themselves; once they can, get their confirmation with: paceline durable erase " + w.group}
+		Hint: "the nodes go on by themselves; once they can, run the same command again to get their confirmation"}
 	switch {
 	case errors.Is(limited.Err(), context.DeadlineExceeded):
 		failure.Title, failure.Code = "Timeout", client.CodeTimeout
@@ -106,7 +109,7 @@ func (w *erasureWatch) run(ctx context.Context, limit time.Duration) error {
 // follow repeats the request until all nodes that are up have confirmed. It outlasts the loss of a node or of the cluster's leader.
 func (w *erasureWatch) follow(ctx context.Context) error {
 	for {
-		e, err := w.c.EraseDeletedValues(ctx, w.group, w.last.ID)
+		e, err := w.c.EraseDeletedKeys(ctx, w.group, w.last.ID, w.named)
 		isPassing := w.last.ID != "" && (exit.CodeOf(err) == exit.NoLeader || exit.CodeOf(err) == exit.Timeout || client.CodeOf(err) == fsm.UnknownOutcome)
 		if err != nil && !isPassing {
 			return err
@@ -168,7 +171,12 @@ func (w *erasureWatch) showResult() error {
 		}
 	}
 
-	text.WriteString("\nEach node that has confirmed has also cleared its history of turns, for all keys and groups.\n")
+	if len(w.named.KeysBase64) == 0 {
+		text.WriteString("\nEach node that has confirmed has also cleared its history of turns, for all keys and groups.\n")
+	} else {
+		text.WriteString("\nEach node that has confirmed has also removed the keys from its history of turns, with their messages and mentions.\n")
+		text.WriteString("To clear the history of all keys and groups, run: paceline durable erase " + w.group + "\n")
+	}
 	text.WriteString("\nThese places may still have the values:\n")
 	for _, place := range w.last.Remaining {
 		text.WriteString("- " + output.EscapeField(place.Description) + "\n")

@@ -2,6 +2,7 @@ package durablecmd
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"time"
 
@@ -23,6 +24,8 @@ type keyEraser struct {
 	// erased counts the keys that it has erased. It has skipped those in missing, which may be misspelled.
 	erased  int
 	missing []string
+	// named has the keys for the nodes' histories of turns. It is empty if the nodes must clear those.
+	named client.ErasureRequest
 }
 
 // run stops at the first key whose deletion fails. A missing key does not stop it.
@@ -40,6 +43,12 @@ func (e *keyEraser) run(ctx context.Context, keys []string) error {
 		action = durablekeys.Delete
 		e.out.Notef("warning: the cluster records erasures from feature level %d on, so a restore brings these keys back; "+
 			"erase them again after the upgrade, with --allow-missing", fsm.LevelDefaults)
+	}
+
+	if earlier.isRecorded && len(keys) <= durablekeys.MaxRepairs {
+		for _, key := range keys { // one without data may still have turns
+			e.named.KeysBase64 = append(e.named.KeysBase64, base64.StdEncoding.EncodeToString([]byte(key)))
+		}
 	}
 
 	for n, key := range keys {

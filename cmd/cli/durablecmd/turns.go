@@ -58,8 +58,8 @@ and in the commit. A successful GET is left out, and the failed tries of a turn 
 kind, node, trace and whole ID.
 
 Each node keeps the turns that it has run in a fixed amount of memory, and the failed ones longest. A deploy loses none.
-A restart or the removal of the node loses them, and "paceline durable erase" clears them. A repair, an import or a
-write through the storage protocol is no turn, and is not listed; "paceline audit list" has the first two.`
+A restart or the removal of the node loses them, and "paceline durable erase" removes those of its keys. A repair, an
+import or a write through the storage protocol is no turn, and is not listed; "paceline audit list" has the first two.`
 	cmd.Flags().StringVar(&id, "id", "", "show the turn whose `ID` begins with this, after the turns that have caused it, and before those that it has caused")
 	cmd.Flags().BoolVarP(&follows, "follow", "f", false, "keep printing new turns")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
@@ -115,6 +115,9 @@ func describeDetails(t *client.DurableTurn, isWhole bool) string {
 	}
 
 	var parts []string
+	if t.TaskResult != "" {
+		parts = append(parts, "result "+t.TaskResult)
+	}
 	if len(t.Changed) > 0 {
 		parts = append(parts, "set "+strings.Join(t.Changed, ", "))
 	}

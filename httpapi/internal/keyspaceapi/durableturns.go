@@ -72,6 +72,11 @@ func viewTurn(group string, r *durablekeys.TurnRecord) client.DurableTurn {
 		Result: r.Result, Status: r.Status, Error: r.Error, Savable: r.IsSavable,
 		Changed: r.Changed, Deleted: r.Deleted, Alarm: r.Alarm, Omitted: r.Omitted,
 	}
+	if r.Result == durablekeys.TurnFailed && r.TaskEnding != "" {
+		view.Error += ": " + r.TaskEnding
+	} else {
+		view.TaskResult = r.TaskEnding
+	}
 	if r.CausedBy != nil {
 		view.CausedBy = new(viewLink(*r.CausedBy))
 	}

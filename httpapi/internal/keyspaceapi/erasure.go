@@ -33,7 +33,7 @@ func (h *Handlers) ErasureRoutes() []*api.Route {
 	return []*api.Route{
 		{ID: "erase-durable-values", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/durable-erasure", Tag: "keys",
 			Summary: "Remove deleted and overwritten values of durable keys from the files of all nodes; repeat it until it is confirmed",
-			Access:  api.Deployer, Data: api.DataWrite, Noted: true, Answer: client.Erasure{}, Handle: h.erase,
+			Access:  api.Deployer, Data: api.DataWrite, Noted: true, Body: client.ErasureRequest{}, BodyOptional: true, Answer: client.Erasure{}, Handle: h.erase,
 			Query: []api.Param{{Name: "id", Kind: "string", Doc: "The ID from an earlier response, to follow that erasure. Without it, a new one begins."}}},
 		{ID: "find-erased-keys", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/durable-erased-keys", Tag: "keys",
 			Summary: "Find out which of up to 256 durable keys the cluster has erased",
@@ -68,21 +68,54 @@ func findErasedKeys(c *api.Call) error {
 
 	out := client.ErasedKeys{KeysBase64: []string{}}
 	_, out.Complete = st.ErasuresAfter(q.After, q.AfterIndex)
-	for n, encoded := range q.KeysBase64 {
-		key, err := base64.StdEncoding.DecodeString(encoded)
-		if err != nil {
-			return api.InvalidField("body", "", fmt.Sprintf("keysBase64.%d", n), "must be base64")
-		}
+	keys, err := decodeErasedKeys(q.KeysBase64)
+	if err != nil {
+		return err
+	}
+	for n, key := range keys {
 		if st.IsErasedAfter(group, string(key), q.After, q.AfterIndex) {
-			out.KeysBase64 = append(out.KeysBase64, encoded)
+			out.KeysBase64 = append(out.KeysBase64, q.KeysBase64[n])
 		}
 	}
 	return c.JSON(http.StatusOK, out)
 }
 
+func decodeErasedKeys(keysBase64 []string) (keys [][]byte, err error) {
+	for n, encoded := range keysBase64 {
+		key, err := base64.StdEncoding.DecodeString(encoded)
+		if err != nil {
+			return nil, api.InvalidField("body", "", fmt.Sprintf("keysBase64.%d", n), "must be base64")
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+// readErasedKeys returns the keys that an erasure's body names.
+func readErasedKeys(c *api.Call) (erased durablekeys.ErasedKeys, err error) {
+	var body client.ErasureRequest
+	if err := c.Body(&body, nil); err != nil {
+		return erased, err
+	}
+	if len(body.KeysBase64) > durablekeys.MaxRepairs {
+		return erased, api.InvalidField("body", "", "keysBase64", fmt.Sprintf("must have at most %d keys", durablekeys.MaxRepairs))
+	}
+
+	erased.Group = strings.TrimSuffix(c.Param("keyspace"), fsm.DurableDataName(""))
+	erased.Keys, err = decodeErasedKeys(body.KeysBase64)
+	for _, key := range erased.Keys {
+		err = cmp.Or(err, durablekeys.CheckKey(string(key)))
+	}
+	return erased, err
+}
+
 func (h *Handlers) erase(c *api.Call) error {
 	if h.deps.Eraser == nil {
 		return api.Unavailable(c.Node() + " has no store")
+	}
+	keys, err := readErasedKeys(c)
+	if err != nil {
+		return err
 	}
 	if err := checkErasable(c); err != nil {
 		return err
@@ -98,7 +131,7 @@ func (h *Handlers) erase(c *api.Call) error {
 
 	ctx, cancel := context.WithTimeout(c.Ctx, erasureWait+h.deps.WriteTimeout)
 	defer cancel()
-	nodes, err := h.awaitErasure(ctx, id)
+	nodes, err := h.awaitErasure(ctx, id, keys)
 	if err != nil {
 		return err
 	}
@@ -132,9 +165,9 @@ func checkErasable(c *api.Call) error {
 }
 
 // awaitErasure returns the nodes' progress once all that are up have confirmed, or after erasureWait.
-func (h *Handlers) awaitErasure(ctx context.Context, id string) ([]durablekeys.NodeErasure, error) {
+func (h *Handlers) awaitErasure(ctx context.Context, id string, keys durablekeys.ErasedKeys) ([]durablekeys.NodeErasure, error) {
 	for began := time.Now(); ; {
-		nodes, err := h.deps.Eraser.Force(ctx, id)
+		nodes, err := h.deps.Eraser.Force(ctx, id, keys)
 		isAwaited := slices.ContainsFunc(nodes, func(n durablekeys.NodeErasure) bool { return !n.IsConfirmed && !n.IsDown })
 		if err != nil || !isAwaited || time.Since(began) >= erasureWait || !async.Sleep(ctx, erasurePoll) {
 			return nodes, err
@@ -172,7 +205,8 @@ func remainingPlaces(st *fsm.State, keyspace string, nodes []durablekeys.NodeEra
 	return append(places,
 		client.ErasurePlace{Kind: "backups", Description: "backups, exports and the results of jobs; " + describeRestores(st)},
 		client.ErasurePlace{Kind: "logs", Description: "the output of instances, and access logs, which have the paths of requests"},
-		client.ErasurePlace{Kind: "other_keys", Description: "the values and waiting messages of other keys, and the saved responses of keys that were not deleted whole"},
+		client.ErasurePlace{Kind: "other_keys", Description: "the values and waiting messages of other keys, with their copies in the history of turns unless an erasure has cleared that, " +
+			"and the saved responses of keys that were not deleted whole"},
 		client.ErasurePlace{Kind: "removed_nodes", Description: "the disks of nodes that were removed, and snapshots of disks"},
 	)
 }

@@ -197,7 +197,7 @@ func (w *World) Boot(name string, d *Disk) *Node {
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
 	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
 		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit, SetAside: d.setAside, SaveCopy: d.SaveCopy,
-		LostLogs: func() map[string]uint64 { return d.LostLogs }, Directory: d.Directory,
+		LostLogs: func() map[string]uint64 { return d.LostLogs }, Directory: d.Directory, OnErasure: d.OnErasure,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.alive = ctx
@@ -344,6 +344,8 @@ type Disk struct {
 	SaveCopy func(aside.Origin, iter.Seq[*store.Entry]) error
 	// LostLogs is what the next process reports as [store.Config.LostLogs].
 	LostLogs map[string]uint64
+	// OnErasure is the next process's [store.Config.OnErasure].
+	OnErasure store.ErasureObserver
 	// IsEager has the next process leave every value in the log. So does the variable PACELINE_EVERY_VALUE, for all tests.
 	IsEager bool
 	// IsCached has the system's cache return the values in the log. Without it, each read waits for the disk.
