@@ -14,13 +14,17 @@ import (
 // Forty tasks of 50 KB fill the store, and each result frees its task's memory. The signups' tasks are earlier and small, and
 // the turns of their results store an invoice, which a full store refuses.
 func TestAFullStoreDrainsBesideResultsThatItRefuses(t *testing.T) {
-	for name, c := range map[string]struct{ signups, resultSize int }{
-		"one in each shard": {4, 4},
-		"many":              {100, 4},
-		"a large one":       {1, durablekeys.MaxMessage - 2},
+	for name, c := range map[string]struct{ shards, signups, resultSize int }{
+		"one in each shard": {4, 4, 4},
+		"many":              {4, 100, 4},
+		"a large one":       {1, 1, durablekeys.MaxMessage - 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {
+				if c.shards == 1 { // other shards would drain the store
+					w.Reshard(data, fsm.Layout{Shards: 1})
+					pass(10 * time.Second)
+				}
 				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
 				w.startTasks(1, prefixed("signup", c.signups)...)
 				pass(time.Second)

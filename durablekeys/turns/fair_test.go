@@ -1,7 +1,6 @@
 package turns_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -94,30 +93,31 @@ func TestATaskWaitsForAtMostOneRunOfEachOtherKey(t *testing.T) {
 	}
 }
 
-// An owner's lane has 264 jobs. The keys start their tasks either all at once, or in rounds, which mixes them in the index.
+// An owner's lane has 264 jobs, of which half may be further tasks of the first keys. The keys start their tasks all at once,
+// or in rounds, which mixes them in the index.
 func TestMoreKeysThanJobsTakeTurns(t *testing.T) {
 	tier.Require(t, tier.CI)
-	const keys, tasks = 600, 5
-	for _, rounds := range []int{1, tasks} {
-		t.Run(fmt.Sprint(rounds, " rounds"), func(t *testing.T) {
+	const tasks, jobs = 3, 264
+	for name, c := range map[string]struct{ keys, rounds int }{"at once": {350, 1}, "in rounds": {750, tasks}} {
+		t.Run(name, func(t *testing.T) {
 			withTaskSlots(t, 0, func(t *testing.T, w *trial) {
 				w.takes(only(10*time.Millisecond, isTask))
 				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
-				for range rounds {
-					w.startTasks(tasks/rounds, numbers(keys)...)
+				for range c.rounds {
+					w.startTasks(tasks/c.rounds, numbers(c.keys)...)
 					pass(time.Second)
 				}
 				w.startTasks(1, "order")
 
 				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
 				pass(time.Second)
-				if r := w.reportOf(durablekeys.KindTask); r.Jobs > 264 {
+				if r := w.reportOf(durablekeys.KindTask); r.Jobs > jobs {
 					t.Errorf("the backlog is not in the store: %+v", r)
 				}
 
-				pass(20 * time.Second)
+				pass(15 * time.Second)
 				all := w.taskKeys()
-				if ahead := slices.Index(all, "order"); len(all) != keys*tasks+1 || ahead > keys {
+				if ahead := slices.Index(all, "order"); len(all) != c.keys*tasks+1 || ahead > c.keys+jobs/2 {
 					t.Errorf("%d tasks have run, %d of them before the order's", len(all), ahead)
 				}
 			})
