@@ -25,7 +25,7 @@ type DurableTask struct {
 	Result string `json:"result,omitempty"`
 	// Error is why it has ended without a result.
 	Error string `json:"error,omitempty"`
-	// Since is when it was started, or when it ended.
+	// Since is when its first run was or is due, or when it ended.
 	Since time.Time `json:"since"`
 	// Timeout is how long each run may take.
 	Timeout fsm.Duration `json:"timeout"`
@@ -37,7 +37,7 @@ type DurableTask struct {
 	Failures int `json:"failures,omitempty"`
 	// LastError describes the last failure.
 	LastError string `json:"lastError,omitempty"`
-	// NextTry is when it is, or was, due after that failure or after its delay; omitted if it was due at once.
+	// NextTry is when it is, or was, due after that failure.
 	NextTry time.Time `json:"nextTry,omitzero"`
 }
 

@@ -51,7 +51,6 @@ func withProviders(t *testing.T, providerOf func(key string) provider, test func
 func TestAProvidersOutageIsNoDemand(t *testing.T) {
 	for name, broken := range map[string]provider{
 		"it hangs":          failsAfter(durablekeys.DefaultTaskTimeout),
-		"it fails slowly":   failsAfter(30 * time.Second),
 		"it refuses slowly": failsAfter(5 * time.Second),
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,8 +33,8 @@ func taskView(out *output.Printer, showsKey bool) output.View[client.DurableTask
 					return "error: " + output.Abbreviate(t.Error)
 				case t.Ended:
 					return "result: " + abbreviateJSON(t.Result, out.Format == "wide")
-				case t.Failures == 0 && t.NextTry.After(time.Now()):
-					return "due " + out.Relative(t.NextTry)
+				case t.Failures == 0 && t.Since.After(time.Now()):
+					return "due " + out.Relative(t.Since)
 				}
 				return fmt.Sprintf("attempt %d of %d", t.FailedAttempts+1, t.Attempts)
 			}},

@@ -99,7 +99,7 @@ func viewTask(key string, t durablekeys.WaitingTask) client.DurableTask {
 		ID: t.ID, Name: t.Name, JSON: t.JSON, Ended: t.IsEnded, Result: t.Result, Error: t.Error, Since: t.Since,
 		Timeout: fsm.Duration(t.Timeout), Attempts: t.Attempts, FailedAttempts: t.Used, Failures: t.Failures, LastError: t.LastError,
 	}
-	if t.Failures > 0 || t.NextTry.After(t.Since) {
+	if t.Failures > 0 {
 		view.NextTry = t.NextTry
 	}
 	return view
