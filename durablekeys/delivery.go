@@ -59,8 +59,8 @@ func (d Delivery) MayReach(instance string) bool { return !d.IsBound || d.Owner 
 const (
 	// StatusTimedOut is for a handler that took longer than the alarms' timeout.
 	StatusTimedOut = 1
-	// StatusCrashed is for an owner that has exited during the delivery, and StatusParked for an alarm that was not sent,
-	// because that has happened [MaxCrashes] times.
+	// StatusCrashed is for an owner that has exited during the delivery, or was replaced as unhealthy. StatusParked is for
+	// work that was not sent, because that has happened [MaxCrashes] times.
 	StatusCrashed = 2
 	StatusParked  = 3
 	// StatusPaused is for work whose key is paused. It is no failure, and is never stored.

@@ -21,7 +21,7 @@ const (
 
 	// DefaultTaskConcurrency leaves two of a server's eight workers to clients, beside the default for alarms.
 	DefaultTaskConcurrency = 2
-	// TaskDrain is how long an instance that handles tasks may drain, unless its template sets stop.drain.
+	// TaskDrain is how long a healthy instance that handles tasks may drain, unless its template sets stop.drain.
 	TaskDrain = 10 * time.Minute
 )
 

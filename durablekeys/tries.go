@@ -126,7 +126,7 @@ func IDOf(r fsm.Release) ReleaseID {
 	return ReleaseID(max(1, crc32.ChecksumIEEE(fmt.Append(nil, r.Template, "/", r.Version, r.Rollout, r.SecretsAt))))
 }
 
-// Crashes counts the owners of one release that have exited during the deliveries of a piece of work.
+// Crashes counts the owners of one release that have exited, or were replaced as unhealthy, during the deliveries of a piece of work.
 type Crashes struct {
 	Count   int
 	Release ReleaseID
@@ -149,7 +149,7 @@ func (c Crashes) after(crashed ReleaseID, hasResponse bool) Crashes {
 // Parks reports whether owners of a release must get no further delivery.
 func (c Crashes) Parks(release ReleaseID) bool { return c.Count >= MaxCrashes && c.Release == release }
 
-// LostError is the error of a delivery whose connection has ended without a response. Its owner may have crashed.
+// LostError is the error of a delivery that has reached an owner, and got no response. That owner may have crashed, or hang.
 type LostError struct {
 	Instance string
 	Err      error

@@ -54,6 +54,9 @@ type slots struct {
 	// bySender counts the used ones by sender. timedOut counts those of work that has timed out, and suspects those of suspects.
 	bySender           map[string]int
 	timedOut, suspects int
+	// hasLongSuspect says that a suspect task has run for [maxSuspectWait]. all are the queue's slots, by owner.
+	hasLongSuspect bool
+	all            map[ownerID]*slots
 	// waiting is in the order of Since. passed is the first of those that a later request has passed; nil for none.
 	waiting []*Ticket
 	passed  *Ticket
@@ -125,7 +128,7 @@ func (s *slots) admits(t *Ticket) bool {
 	switch {
 	case free <= 0:
 		return false
-	case t.IsSuspect && s.suspects > 0: // those that were only beside the cause of a crash then succeed, and are not parked with it
+	case t.IsSuspect && s.hasSuspect(): // those that were only beside the cause of a crash then succeed, and are not parked with it
 		return false
 	case free == 1 && limit > 1:
 		return s.mayTakeLast(t)

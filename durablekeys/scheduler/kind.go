@@ -39,7 +39,10 @@ type Job struct {
 func (j Job) Work() Work {
 	if j.Kind.IsTask { // the rules for a sender's slots would keep a key's tasks from running side by side
 		task := j.Suffix + "/" + strconv.FormatUint(j.Shard.Keyspace, 10)
-		return Work{Group: j.Group, Key: j.Key, Task: task, IsRetry: j.IsRetry, Kind: j.Kind.Name, Sender: task, Due: j.At, Since: j.At, HasTimedOut: j.HasTimedOut}
+		return Work{
+			Group: j.Group, Key: j.Key, Task: task, IsRetry: j.IsRetry, Kind: j.Kind.Name, Sender: task, Due: j.At, Since: j.At,
+			HasTimedOut: j.HasTimedOut, IsSuspect: j.IsSuspect,
+		}
 	}
 	return Work{
 		Group: j.Group, Key: j.To, Kind: j.Kind.Name, Sender: j.Key, Due: j.At, Since: j.Position.Time(),

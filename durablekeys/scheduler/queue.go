@@ -82,6 +82,10 @@ func (q *Queue) Enter(ctx context.Context, w Work, most time.Duration) (*Ticket,
 		t.Leave(false)
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
 	}
+
+	if t.IsSuspect && t.Task != "" {
+		time.AfterFunc(maxSuspectWait, t.noteLongSuspect)
+	}
 	return t, nil
 }
 
@@ -193,7 +197,7 @@ func (q *Queue) joinOwner(t *Ticket, s *shares) {
 	t.Owner, t.IsBound = s.ownerOf(t.Key), s.isPerOwner()
 	id := ownerID{t.Group, t.Owner, t.Task != ""}
 	if t.slots = q.owners[id]; t.slots == nil {
-		t.slots = &slots{owner: id, bySender: map[string]int{}}
+		t.slots = &slots{owner: id, all: q.owners, bySender: map[string]int{}}
 		q.owners[id] = t.slots
 	}
 
@@ -309,6 +313,7 @@ func (s *slots) count(t *Ticket, n int) {
 	}
 	if t.IsSuspect {
 		s.suspects += n
+		s.hasLongSuspect = false
 	}
 }
 
@@ -327,6 +332,7 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 	if t.Task == "" {
 		q.load.note(t, time.Now())
 	}
+	wasSuspect := t.IsSuspect
 	if k.running != t {
 		t.stopWaiting()
 	} else {
@@ -336,6 +342,9 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 
 	t.key = nil
 	if t.slots != nil {
+		if wasSuspect {
+			q.advanceBeside(t.slots)
+		}
 		t.slots.rotation.leave(t)
 		q.advanceOwner(t.slots)
 	}

@@ -162,7 +162,7 @@ func (d *alarmDelivery) route() route {
 func (d *alarmDelivery) settle(ctx context.Context, status int, err error) scheduler.Result {
 	result, outcome := scheduler.Result{Delivered: 1}, entries.Outcome{ID: d.alarm.ID, Status: status}
 	if status/100 != 2 {
-		f := failureOf(d.alarm.Tries, durablekeys.Outcome{Status: status, Err: err, Crashed: d.crashOf(ctx, err), Due: d.alarm.At})
+		f := failureOf(d.alarm.Tries, durablekeys.Outcome{Status: status, Err: err, Crashed: d.crashOf(ctx, d.job.Key, err, crashWait), Due: d.alarm.At})
 		result, outcome.Failure = scheduler.Result{Failure: f}, *f
 	}
 

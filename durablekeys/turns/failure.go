@@ -7,15 +7,19 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// An owner's exit shows in the state within crashWait. That is less than the time after which a stored shard's leader
-// follows the next owner, so the count can still be stored.
 const (
+	// An owner's exit usually shows in the state within crashWait. That is less than the time after which a stored shard's
+	// leader follows the next owner, so the count can still be stored.
 	crashWait  = 2 * time.Second
 	crashCheck = 20 * time.Millisecond
+	// lastCrashWait is for a task's last attempt, which a late report must not cost. It outlasts an election.
+	lastCrashWait = 15 * time.Second
 )
 
 // failureOf applies the rule for failures to the outcome of a delivery.
@@ -23,22 +27,40 @@ func failureOf(earlier durablekeys.Tries, o durablekeys.Outcome) *durablekeys.Fa
 	return earlier.Next(o, rand.Float64())
 }
 
-// crashOf returns the release of the owner that has exited by itself during a failed delivery, or 0. A lost connection
-// alone is no crash: some servers close it when a handler throws.
-func (r *Runner) crashOf(ctx context.Context, failure error) durablekeys.ReleaseID {
+// crashOf returns the release of the owner that has crashed during a key's failed delivery, or 0. It waits for a time until
+// the state explains a lost connection, which alone is no crash: some servers close it when a handler throws.
+func (r *Runner) crashOf(ctx context.Context, key string, failure error, wait time.Duration) durablekeys.ReleaseID {
 	lost, isLost := errors.AsType[*durablekeys.LostError](failure)
 	if !isLost {
 		return 0
 	}
 
-	for range crashWait / crashCheck {
-		i, exists := r.cfg.Cluster.State().Instances.Get(lost.Instance)
-		if exists && i.State == fsm.Failed && !i.NodeFault {
+	for range wait / crashCheck {
+		st := r.cfg.Cluster.State()
+		i, exists := st.Instances.Get(lost.Instance)
+		if exists && hasCrashed(st, i, key) {
 			return durablekeys.IDOf(i.Release())
 		}
-		if !exists || i.State.Terminal() || !async.Sleep(ctx, crashCheck) {
+
+		isExplained := fsm.KindOf(failure) == durablekeys.TimedOut || isStoppedOrCutOff(st, lost.Instance)
+		if isExplained || !async.Sleep(ctx, crashCheck) {
 			break
 		}
 	}
 	return 0
+}
+
+// hasCrashed reports whether an instance has exited by itself, or has lost a key because it fails its health check. One that
+// is unhealthy and keeps the key does not count, or four quick retries at the same instance would park the work.
+func hasCrashed(st *fsm.State, i *fsm.Instance, key string) bool {
+	shard, _ := entries.ShardOf(st, i.Group, key)
+	isReplaced := i.State == fsm.Stopping || scheduler.NextOwner(st, i.Group, shard) != i.ID
+	isUnhealthy := i.UnhealthyReason != "" || (i.State == fsm.Running && i.Health == fsm.Unhealthy)
+	return (i.State == fsm.Failed && !i.NodeFault) || (isUnhealthy && isReplaced)
+}
+
+// isStoppedOrCutOff reports whether an instance is stopping, has ended, or is on a node that the cluster cannot reach.
+func isStoppedOrCutOff(st *fsm.State, instance string) bool {
+	i, exists := st.Instances.Get(instance)
+	return !exists || i.State == fsm.Stopping || i.State.Terminal() || i.Outage.IsOngoing() || st.IsOnDownNode(i)
 }

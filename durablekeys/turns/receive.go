@@ -38,7 +38,7 @@ func (r *Runner) receive(ctx context.Context, d *delivery) answer {
 	if err != nil {
 		err = interrupted(ctx, err)
 	}
-	return answer{isReleased: true, delivered: delivered, err: err, crashed: r.crashOf(ctx, err)}
+	return answer{isReleased: true, delivered: delivered, err: err, crashed: r.crashOf(ctx, d.To, err, crashWait)}
 }
 
 // work returns the delivery as it waits in the queue of its receiver. A retry does not pass the work that came before it.

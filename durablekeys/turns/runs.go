@@ -125,7 +125,8 @@ type taskReport struct {
 func (t *taskReport) encode() []byte {
 	b := appendTexts([]byte{callsReport}, t.group, t.Key, t.ID, t.Run.Process.Node, t.Run.Process.ID, t.Result, t.Error, t.Failure.Error)
 	f := &t.Failure
-	return appendNumbers(b, t.keyspace, t.Run.Number, uint64(f.RetryIn), numberOf(f.IsAttempt), numberOf(f.Status == durablekeys.StatusTimedOut))
+	b = appendNumbers(b, t.keyspace, t.Run.Number, uint64(f.RetryIn), numberOf(f.IsAttempt), numberOf(f.Status == durablekeys.StatusTimedOut))
+	return appendNumbers(b, uint64(f.Crashed), numberOf(f.HasResponse))
 }
 
 func readTaskReport(in *replica.Reader) *taskReport {
@@ -136,6 +137,9 @@ func readTaskReport(in *replica.Reader) *taskReport {
 	t.Failure.IsAttempt = in.Uint() != 0
 	if hasTimedOut := in.Uint() != 0; hasTimedOut {
 		t.Failure.Status = durablekeys.StatusTimedOut
+	}
+	if len(in.B) > 0 { // release 0.8.0 ends here
+		t.Failure.Crashed, t.Failure.HasResponse = durablekeys.ReleaseID(in.Uint()), in.Uint() != 0
 	}
 	return t
 }

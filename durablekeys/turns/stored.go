@@ -125,7 +125,8 @@ func (r *Runner) runStored(ctx context.Context, job scheduler.Job, w storedWork)
 	}
 
 	fail := func(status int, err error) scheduler.Result {
-		return scheduler.Result{Failure: failureOf(t.tries, durablekeys.Outcome{Status: status, Err: err, Crashed: r.crashOf(ctx, err), Due: t.since})}
+		o := durablekeys.Outcome{Status: status, Err: err, Crashed: r.crashOf(ctx, t.Key, err, crashWait), Due: t.since}
+		return scheduler.Result{Failure: failureOf(t.tries, o)}
 	}
 	if t.tries.Crashes.Parks(entries.ReleaseOf(r.cfg.Cluster.State(), t.group, t.Key)) {
 		return fail(durablekeys.StatusParked, nil)

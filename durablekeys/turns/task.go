@@ -52,6 +52,12 @@ func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.R
 	if task == nil || err != nil {
 		return scheduler.Result{Err: err}
 	}
+
+	j.ref.Run = task.Run
+	if task.Crashes.Parks(entries.ReleaseOf(r.cfg.Cluster.State(), job.Group, job.Key)) {
+		f := failureOf(task.Tries, durablekeys.Outcome{Status: durablekeys.StatusParked, Due: task.Since})
+		return scheduler.Result{Failure: f, Err: j.postpone(ctx, f)}
+	}
 	return j.run(ctx, task, ticket)
 }
 
@@ -100,30 +106,51 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 	case isTransient(err): // the key has another owner
 		return scheduler.Result{IsUnfinished: true}
 	case isUnhandled(err):
-		j.ref.Run = task.Run
 		return j.awaitVersion(ctx)
 	}
 	defer ticket.Leave(fsm.KindOf(err) == durablekeys.TimedOut)
 
 	result := scheduler.Result{Delivered: 1}
 	report := &taskReport{group: j.job.Group, keyspace: j.job.Shard.Keyspace, TaskRef: j.ref}
-	report.Run = task.Run
 	report.Result, report.Error = string(reply.Result), reply.Error
 	if err != nil || reply.Status/100 != 2 {
-		o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, err), Due: task.Since, Attempts: task.Attempts}
-		isLast := task.Used+1 >= task.Attempts
-		o.IsExcused = !isAttempt(j.cfg.Cluster.State(), err) || (isLast && wasOnTrial)
-
-		f := failureOf(task.Tries, o)
-		if f.Status == durablekeys.StatusTimedOut {
-			f.Error = "no reply within the task's timeout of " + task.Timeout.String()
-		}
+		f := j.judge(ctx, task, reply, err, wasOnTrial)
 		result, report.Failure = scheduler.Result{Failure: f}, *f
 	}
 
 	j.observeTask(task, reply, err)
 	result.Err = j.report(ctx, report)
 	return result
+}
+
+// judge returns what follows a run that has not ended its task.
+func (j *taskJob) judge(ctx context.Context, task *entries.Task, reply *turnjson.Reply, err error, wasOnTrial bool) *durablekeys.Failure {
+	isLast, wait := task.Used+1 >= task.Attempts, crashWait
+	if isLast {
+		wait = lastCrashWait
+	}
+	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, j.job.Key, err, wait), Due: task.Since, Attempts: task.Attempts}
+
+	// Release 0.8.0 parks no task, and would pass a task's crashes on to its result. Only the attempts end its crashes.
+	st := j.cfg.Cluster.State()
+	countsCrashes := st.Level() >= fsm.LevelDefaults
+	switch {
+	case isLast && wasOnTrial:
+		o.IsExcused = true
+	case o.Crashed != 0:
+		o.IsExcused = countsCrashes
+	default:
+		o.IsExcused = !isAttempt(st, err)
+	}
+
+	f := failureOf(task.Tries, o)
+	if !countsCrashes {
+		f.Crashed = 0
+	}
+	if f.Status == durablekeys.StatusTimedOut {
+		f.Error = "no reply within the task's timeout of " + task.Timeout.String()
+	}
+	return f
 }
 
 // send has the program run a task. After an error, the reply is empty.
@@ -153,20 +180,13 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 	return reply, nil
 }
 
-// isAttempt reports whether a failed run, with an error or nil, uses up an attempt. It does unless no owner has got it, or the
-// cluster has stopped a healthy owner meanwhile.
+// isAttempt reports whether a failed run without a crash, with an error or nil, uses up an attempt. It does unless no owner
+// has got it, or the cluster has stopped or lost its owner meanwhile.
 func isAttempt(st *fsm.State, err error) bool {
-	if lost, isLost := errors.AsType[*durablekeys.LostError](err); isLost {
-		i, exists := st.Instances.Get(lost.Instance)
-		if !exists {
-			return false
-		}
-		isStopped := i.State == fsm.Stopping || i.State.Terminal()
-		hasFailed := (i.State == fsm.Failed && !i.NodeFault) || i.UnhealthyReason != ""
-		return hasFailed || !isStopped
-	}
-
 	kind := fsm.KindOf(err)
+	if lost, isLost := errors.AsType[*durablekeys.LostError](err); isLost {
+		return !isStoppedOrCutOff(st, lost.Instance)
+	}
 	return err == nil || kind == durablekeys.BadReply || kind == durablekeys.TimedOut || kind == durablekeys.OwnerLost
 }
 

@@ -148,12 +148,10 @@ func (x *exchange) classify(owner string, err error) error {
 	case o == retry.LinkLost:
 		return fsm.Errorf(durablekeys.NotLeader, "", "", "the node of the key's owner cannot be reached")
 	case o == retry.TimedOut:
-		return fsm.Errorf(durablekeys.TimedOut, "", "", "the program has not replied within %s", x.timeoutName())
+		return &durablekeys.LostError{Instance: owner, Err: fsm.Errorf(durablekeys.TimedOut, "", "", "the program has not replied within %s", x.timeoutName())}
 	case o == retry.Invalid:
 		return fsm.Errorf(durablekeys.BadReply, "", "", "%s", a.Message)
-	case o == retry.Hung:
-		return errOwnerLost()
-	case isConnectionLost(o):
+	case o == retry.Hung, isConnectionLost(o):
 		return &durablekeys.LostError{Instance: owner, Err: errOwnerLost()}
 	}
 	return errorOf(a)

@@ -31,12 +31,18 @@ func Of(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 }
 
 // Drain returns how long an instance may then take to finish its requests. A turn of a message or an alarm gets its own timeout,
-// and a version with tasks has a longer default.
+// and a version with tasks has a longer default. Tasks do not wait that long for an unhealthy instance, whatever its template says.
 func Drain(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 	drain := own.StopOrDefault().Drain.Std()
-	if isSet := own.Stop != nil && own.Stop.Drain != 0; !isSet && slices.Contains(strings.Fields(i.Handles), fsm.HandlesTasks) {
+	hasTasks := slices.Contains(strings.Fields(i.Handles), fsm.HandlesTasks)
+	isSet := own.Stop != nil && own.Stop.Drain != 0
+	switch {
+	case hasTasks && i.UnhealthyReason != "":
+		drain = min(drain, new(fsm.Template).StopOrDefault().Drain.Std())
+	case hasTasks && !isSet:
 		drain = durablekeys.TaskDrain
 	}
+
 	if g, exists := s.Groups.Get(i.Group); exists && i.Turns && g.Service.IsDurable() {
 		return max(drain, durablekeys.AlarmTimeout(g.Service))
 	}

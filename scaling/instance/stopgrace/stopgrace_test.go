@@ -106,3 +106,12 @@ func TestAVersionWithTasksDrainsLongerByDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLongDrainIsOnlyForHealthyInstances(t *testing.T) {
+	st, i := newStory(0).State(), &fsm.Instance{Handles: fsm.HandlesTasks, UnhealthyReason: "its check has timed out"}
+	for set, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 5 * time.Second: 5 * time.Second, time.Hour: 30 * time.Second} {
+		if got := stopgrace.Drain(st, i, &fsm.Template{Stop: &fsm.Stop{Drain: fsm.Duration(set)}}); got != want {
+			t.Errorf("with stop.drain %s: got %s, want %s", set, got, want)
+		}
+	}
+}
