@@ -16,8 +16,10 @@ const (
 
 	DefaultTaskTimeout  = time.Minute
 	MaxTaskTimeout      = 24 * time.Hour
-	DefaultTaskAttempts = 5
+	DefaultTaskAttempts = 15 // about nine minutes
 	MaxTaskAttempts     = 10_000
+	// MaxTaskPause bounds the pause between two attempts that a task or its reply can ask for.
+	MaxTaskPause = 24 * time.Hour
 
 	// DefaultTaskConcurrency leaves two of a server's eight workers to clients, beside the default for alarms.
 	DefaultTaskConcurrency = 2
@@ -36,6 +38,8 @@ type Task struct {
 	JSON     []byte
 	Timeout  time.Duration
 	Attempts int
+	// Delay is the time until its first run. MaxPause is that of an [Outcome]. Both need feature level 17.
+	Delay, MaxPause time.Duration
 }
 
 // WaitingTask is a stored task, or its result until that has taken effect.
@@ -44,7 +48,7 @@ type WaitingTask struct {
 	// IsEnded says that it has its result, which is either the JSON in Result or an Error.
 	IsEnded       bool
 	Result, Error string
-	// Since is when it was started, or when it ended.
+	// Since is when its first run was or is due, or when it ended.
 	Since   time.Time
 	Timeout time.Duration
 	// Attempts is how many it may use.

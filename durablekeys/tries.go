@@ -1,6 +1,7 @@
 package durablekeys
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"net/http"
@@ -18,6 +19,8 @@ import (
 const (
 	// MaxCrashes is how many owners of one release a piece of work may crash in a row before it is parked.
 	MaxCrashes = 4
+	// The pause after a failure doubles from firstPause to about defaultMaxPause.
+	firstPause, defaultMaxPause = time.Second, time.Minute
 	// maxErrorLength bounds the stored description of a failure.
 	maxErrorLength = 300
 )
@@ -44,6 +47,8 @@ type Outcome struct {
 	// Attempts is how many the work may use; 0 for no limit. IsExcused says that this delivery uses none.
 	Attempts  int
 	IsExcused bool
+	// MaxPause, unless it is 0, is the longest pause after an attempt. RetryAfter is the least that the reply has asked for.
+	MaxPause, RetryAfter time.Duration
 }
 
 // Next decides what follows an outcome. random is from 0 to 1, and keeps work that has failed together from retrying together.
@@ -57,10 +62,24 @@ func (t Tries) Next(o Outcome, random float64) *Failure {
 	f.Count = t.Failures + 1
 	f.IsAttempt = o.Attempts > 0 && !o.IsExcused
 	if isLast := f.IsAttempt && t.Used+1 >= o.Attempts; !isLast {
-		pause := async.Backoff{First: time.Second, Max: time.Minute}.Nth(f.Count)
-		f.RetryIn = time.Duration(float64(pause) * (0.5 + random))
+		f.RetryIn = o.pauseAfter(f, random)
 	}
 	return f
+}
+
+// pauseAfter returns the time from a failure to the next try.
+func (o Outcome) pauseAfter(f *Failure, random float64) time.Duration {
+	longest := cmp.Or(o.MaxPause, defaultMaxPause)
+	if !f.IsAttempt { // a deploy or a crash must not cost the hour that a provider may need
+		longest = min(longest, defaultMaxPause)
+	}
+
+	pause := async.Backoff{First: firstPause, Max: longest}.Nth(f.Count)
+	pause = time.Duration(float64(pause) * (0.5 + random))
+	if o.MaxPause != 0 {
+		pause = min(pause, o.MaxPause)
+	}
+	return max(pause, time.Duration(float64(o.RetryAfter)*(1+random/10)))
 }
 
 // describe returns a failure with the outcome's status and its description.

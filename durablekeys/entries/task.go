@@ -46,6 +46,8 @@ type Task struct {
 	Run Run
 	// Trace is that of the turn that has started the task.
 	Trace durablekeys.Trace
+	// MaxPause is that of a [durablekeys.Task].
+	MaxPause time.Duration
 	// Time is the calendar's, when a run begins.
 	Time time.Time
 
@@ -98,6 +100,9 @@ func (k *key) parseTask(id, stored string) (*Task, error) {
 	if len(in.B) > 0 {
 		t.Trace = durablekeys.ParseTrace(string(in.Bytes()))
 	}
+	if len(in.B) > 0 { // from feature level 17
+		t.MaxPause = time.Duration(in.Uint())
+	}
 	if in.Bad {
 		return nil, errDamaged()
 	}
@@ -113,8 +118,11 @@ func (t *Task) save() {
 	b = replica.AppendText(replica.AppendText(b, t.Run.Process.Node), t.Run.Process.ID)
 	b = appendNumbers(b, uint64(t.Crashes.Count), uint64(t.Crashes.Release), uint64(t.bodySize))
 	b = appendFlag(b, t.HasTimedOut())
-	if t.Trace != "" {
+	if t.Trace != "" || t.MaxPause != 0 {
 		b = replica.AppendText(b, string(t.Trace))
+	}
+	if t.MaxPause != 0 {
+		b = appendNumbers(b, uint64(t.MaxPause))
 	}
 	t.k.shard.Put(t.k.taskName(t.ID), string(b))
 	t.k.move(t.stored, t.position())

@@ -2,6 +2,7 @@ package entries
 
 import (
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
@@ -104,9 +105,14 @@ func (e *Effects) starts(id string) bool {
 }
 
 func (k *key) startTask(task durablekeys.Task, by Process, trace durablekeys.Trace) {
-	t := &Task{k: k, Run: Run{Number: 1, Process: by}, Trace: trace, bodySize: len(task.JSON)}
+	due := k.now
+	if task.Delay > 0 {
+		due = time.UnixMilli(roundUp(k.now.Add(task.Delay)))
+	}
+
+	t := &Task{k: k, Run: Run{Number: 1, Process: by}, Trace: trace, MaxPause: task.MaxPause, bodySize: len(task.JSON)}
 	t.WaitingTask = durablekeys.WaitingTask{
-		ID: task.ID, Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: k.now, NextTry: k.now,
+		ID: task.ID, Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: due, NextTry: due,
 	}
 	k.shard.Put(t.bodyName(), string(task.JSON))
 	t.save()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/turnjson"
@@ -87,7 +88,7 @@ func TestProgressPastItsLimitHasAClearError(t *testing.T) {
 	}
 
 	for _, reply := range []string{long + `{"result": 1}`, `{"progress": 1}`} {
-		if _, err := turnjson.ParseTaskReply([]byte(reply)); err == nil || !strings.Contains(err.Error(), "a line of progress may have at most 262144 bytes") {
+		if _, err := turnjson.ParseTaskReply([]byte(reply), time.Time{}); err == nil || !strings.Contains(err.Error(), "a line of progress may have at most 262144 bytes") {
 			t.Errorf("%.20s: got %v", reply, err)
 		}
 	}

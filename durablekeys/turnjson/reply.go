@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
@@ -29,13 +30,18 @@ type Reply struct {
 	// Result is JSON. It and Error end a task.
 	Result []byte
 	Error  string
+	// RetryAfter is the least pause before a task's next attempt, and RetryReason describes the one that has failed. [ParseTaskReply]
+	// sets them from retryAfter, which is the member's JSON.
+	RetryAfter  time.Duration
+	RetryReason string
+	retryAfter  []byte
 	// body is that of the response.
 	body durablekeys.Frame
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
 var (
-	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
+	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "retryAfter", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
 	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
 	readMembers    = []string{"names", "prefix", "after", "limit"}
 	// anyJSON are the members whose values are the program's own.
@@ -247,13 +253,21 @@ func receiverOf(o object) (string, error) {
 	return to, nil
 }
 
-func readDue(m *durablekeys.Message, o object) error {
-	delay, delayErr := valuejson.ParseAlarm(o["delay"])
-	if delayErr != nil || (o["delay"] != nil && o["delay"][0] == '"') {
-		return errors.New("delay must be a number of seconds, up to ten years")
+// parseDelay reads the delay of a message or a task. It is 0 if it is not set, or not above 0.
+func parseDelay(value []byte) (time.Duration, error) {
+	delay, err := valuejson.ParseAlarm(value)
+	switch {
+	case err != nil || (value != nil && value[0] == '"'):
+		return 0, errors.New("delay must be a number of seconds, up to ten years")
+	case delay == nil:
+		return 0, nil
 	}
-	if delay != nil {
-		m.Delay = delay.Delay
+	return delay.Delay, nil
+}
+
+func readDue(m *durablekeys.Message, o object) (err error) {
+	if m.Delay, err = parseDelay(o["delay"]); err != nil {
+		return err
 	}
 	if o["at"] == nil || string(o["at"]) == `""` {
 		return nil

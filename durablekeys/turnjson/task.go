@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -14,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-var taskMembers = []string{"body", "name", "timeout", "attempts"}
+var taskMembers = []string{"body", "name", "timeout", "attempts", "delay", "maxPause"}
 
 // TaskFields returns the members of a task's turn that describe it.
 func TaskFields(t *durablekeys.WaitingTask) []byte {
@@ -42,6 +45,9 @@ func isZero(value []byte) bool {
 // readTasks reads the members of a reply that start, cancel or end tasks.
 func (r *Reply) readTasks(o object) (err error) {
 	r.Result = o["result"]
+	if !isZero(o["retryAfter"]) {
+		r.retryAfter = o["retryAfter"]
+	}
 	if !isZero(o["error"]) {
 		if r.Error, err = o.text("error"); err != nil {
 			return err
@@ -83,10 +89,13 @@ func parseTask(text []byte) (t durablekeys.Task, err error) {
 		return t, errors.New("the task must be an object")
 	}
 
-	var nameErr, attemptsErr, timeoutErr error
+	var nameErr, attemptsErr, timeoutErr, delayErr, pauseErr error
 	t.Name, nameErr = o.text("name")
 	t.Attempts, attemptsErr = o.integer("attempts", durablekeys.MaxTaskAttempts)
-	t.Timeout, timeoutErr = parseTimeout(o["timeout"])
+	t.Timeout, timeoutErr = o.seconds("timeout", durablekeys.MaxTaskTimeout)
+	t.Delay, delayErr = parseDelay(o["delay"])
+	t.MaxPause, pauseErr = o.seconds("maxPause", durablekeys.MaxTaskPause)
+	t.Timeout = cmp.Or(t.Timeout, durablekeys.DefaultTaskTimeout)
 	t.Attempts = cmp.Or(t.Attempts, durablekeys.DefaultTaskAttempts)
 	if t.JSON = o["body"]; t.JSON == nil {
 		t.JSON = []byte("null")
@@ -98,16 +107,17 @@ func parseTask(text []byte) (t durablekeys.Task, err error) {
 	case len(t.JSON) > durablekeys.MaxMessage:
 		return t, fmt.Errorf("the body has %d bytes; at most %d are allowed", len(t.JSON), durablekeys.MaxMessage)
 	}
-	return t, cmp.Or(nameErr, attemptsErr, timeoutErr)
+	return t, cmp.Or(nameErr, attemptsErr, timeoutErr, delayErr, pauseErr)
 }
 
-func parseTimeout(value []byte) (time.Duration, error) {
-	seconds, err := strconv.ParseFloat(cmp.Or(string(value), "0"), 64)
-	switch most := durablekeys.MaxTaskTimeout.Seconds(); {
-	case err != nil || seconds < 0 || seconds > most:
-		return 0, fmt.Errorf("timeout must be a number of seconds, up to %.0f", most)
+// seconds returns a member that is a number of seconds up to a limit, or 0 if it is not set.
+func (o object) seconds(name string, most time.Duration) (time.Duration, error) {
+	seconds, err := strconv.ParseFloat(cmp.Or(string(o[name]), "0"), 64)
+	switch {
+	case err != nil || seconds < 0 || seconds > most.Seconds():
+		return 0, fmt.Errorf("%s must be a number of seconds, up to %.0f", name, most.Seconds())
 	case seconds == 0:
-		return durablekeys.DefaultTaskTimeout, nil
+		return 0, nil
 	}
 	return max(time.Millisecond, time.Duration(seconds*float64(time.Second))), nil
 }
@@ -129,6 +139,8 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 	switch {
 	case !isZero(r.Result) || r.Error != "":
 		return errors.New("it has result or error, which only the reply to a task may have; a client's response has status and body")
+	case r.retryAfter != nil:
+		return errors.New("it has retryAfter, which only the reply to a task may have; a client's response has the header Retry-After")
 	case !r.HasTasks():
 		return nil
 	case onlyReads:
@@ -139,14 +151,26 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 	return nil
 }
 
-// ParseTaskReply reads the reply to a task. One with a 2xx status has either a result or an error.
-func ParseTaskReply(text []byte) (*Reply, error) {
+// FitLevel refuses the tasks that a cluster cannot store at its feature level.
+func (r *Reply) FitLevel(level int) error {
+	hasTimes := func(t durablekeys.Task) bool { return t.Delay != 0 || t.MaxPause != 0 }
+	if level < fsm.LevelDefaults && slices.ContainsFunc(r.Tasks, hasTimes) {
+		return fmt.Errorf("a task's delay and maxPause need feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
+	}
+	return nil
+}
+
+// ParseTaskReply reads the reply to a task, which has arrived at a time. One with a 2xx status has either a result or an error.
+func ParseTaskReply(text []byte, now time.Time) (*Reply, error) {
 	r, err := ParseReply(text, durablekeys.MaxStoredResponse)
 	if err != nil {
 		return nil, blameProgress(text, err)
 	}
 	if isZero(r.Attachment) {
 		r.Attachment = nil
+	}
+	if err := r.readRetry(now); err != nil {
+		return nil, err
 	}
 
 	switch {
@@ -162,4 +186,38 @@ func ParseTaskReply(text []byte) (*Reply, error) {
 		return nil, fmt.Errorf("the result has %d bytes; at most %d are allowed", len(r.Result), durablekeys.MaxMessage)
 	}
 	return r, nil
+}
+
+// readRetry makes a reply that asks for a later try a failure, unless it has a result: that task has done its work.
+func (r *Reply) readRetry(now time.Time) (err error) {
+	hasSucceeded := r.Status/100 == 2 && r.Error == "" && !isZero(r.Result)
+	if r.retryAfter == nil || hasSucceeded {
+		return nil
+	}
+	if r.RetryAfter, err = parseRetryAfter(r.retryAfter, now); err != nil {
+		return err
+	}
+
+	r.RetryReason = r.Error
+	if r.Status/100 == 2 {
+		r.Status, r.RetryReason = http.StatusTooManyRequests, cmp.Or(r.Error, "it has asked for a later try")
+	}
+	return nil
+}
+
+// parseRetryAfter reads seconds, or the text of a provider's Retry-After. The provider chooses it, so one out of range is cut to the range.
+func parseRetryAfter(value []byte, now time.Time) (time.Duration, error) {
+	text := string(value)
+	if value[0] == '"' {
+		text = strings.TrimSpace(valuejson.Unquote(value))
+	}
+
+	seconds, err := strconv.ParseFloat(text, 64)
+	if at, dateErr := http.ParseTime(text); dateErr == nil {
+		seconds, err = at.Sub(now).Seconds(), nil
+	}
+	if err != nil || math.IsNaN(seconds) {
+		return 0, errors.New("retryAfter must be a number of seconds, or the text of a Retry-After header")
+	}
+	return time.Duration(min(max(seconds, 0), durablekeys.MaxTaskPause.Seconds()) * float64(time.Second)), nil
 }

@@ -129,7 +129,8 @@ func (j *taskJob) judge(ctx context.Context, task *entries.Task, reply *turnjson
 	if isLast {
 		wait = lastCrashWait
 	}
-	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, j.job.Key, err, wait), Due: task.Since, Attempts: task.Attempts}
+	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, j.job.Key, err, wait), Due: task.Since}
+	o.Attempts, o.MaxPause, o.RetryAfter = task.Attempts, task.MaxPause, reply.RetryAfter
 
 	// Release 0.8.0 parks no task, and would pass a task's crashes on to its result. Only the attempts end its crashes.
 	st := j.cfg.Cluster.State()
@@ -150,6 +151,9 @@ func (j *taskJob) judge(ctx context.Context, task *entries.Task, reply *turnjson
 	if f.Status == durablekeys.StatusTimedOut {
 		f.Error = "no reply within the task's timeout of " + task.Timeout.String()
 	}
+	if reply.RetryReason != "" {
+		f.Error = durablekeys.ShortenError(reply.RetryReason)
+	}
 	return f
 }
 
@@ -161,7 +165,7 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 
 	var reply *turnjson.Reply
 	accept := func(text []byte) (status int, err error) {
-		if reply, err = turnjson.ParseTaskReply(text); err != nil {
+		if reply, err = turnjson.ParseTaskReply(text, j.cfg.Cluster.Now()); err != nil {
 			return http.StatusBadGateway, errBadReply(err)
 		}
 		return reply.Status, nil

@@ -209,8 +209,8 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	run.ID, run.Trace, run.TraceState = t.id, t.trace, t.traceState
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitListeners(run.Handles, t.name(), t.listener),
-				reply.Fit(view, onlyReads))
+			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitLevel(t.cfg.Cluster.State().Level()),
+				reply.FitListeners(run.Handles, t.name(), t.listener), reply.Fit(view, onlyReads))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)

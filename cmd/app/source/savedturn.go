@@ -57,7 +57,7 @@ func (s *SavedTurn) hasClient() bool {
 // parseReply reads a reply to the turn, with those checks of a node that need no cluster.
 func (s *SavedTurn) parseReply(text []byte) (*turnjson.Reply, error) {
 	if s.Kind == durablekeys.KindTask {
-		return turnjson.ParseTaskReply(withoutProgress(text))
+		return turnjson.ParseTaskReply(withoutProgress(text), time.Now())
 	}
 
 	onlyReads := s.Kind == durablekeys.KindRequest && (s.Method == http.MethodGet || s.Method == http.MethodHead)
