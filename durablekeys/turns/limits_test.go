@@ -18,13 +18,19 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// setters has, for each kind of scheduled work, the body of a request that gives its key such work for a time.
-var setters = map[string]func(key, at string) string{
-	durablekeys.KindAlarm: func(_, at string) string { return fmt.Sprintf(`{"alarm": %q}`, at) },
-	durablekeys.KindMessage: func(key, at string) string {
+// setters has, for each kind of scheduled work, the body of a request that gives its key such work for a time,
+// which is after a delay.
+var setters = map[string]func(key, at string, delay time.Duration) string{
+	durablekeys.KindAlarm: func(_, at string, _ time.Duration) string { return fmt.Sprintf(`{"alarm": %q}`, at) },
+	durablekeys.KindMessage: func(key, at string, _ time.Duration) string {
 		return fmt.Sprintf(`{"send": [{"to": %q, "body": "timer", "at": %q}]}`, key, at)
 	},
-	durablekeys.KindResult: func(_, at string) string { return start(1, fmt.Sprintf(`{"body": {"until": %q}}`, at)) },
+	durablekeys.KindTask: func(_, _ string, delay time.Duration) string {
+		return start(1, fmt.Sprintf(`{"delay": %f}`, delay.Seconds()))
+	},
+	durablekeys.KindResult: func(_, at string, _ time.Duration) string {
+		return start(1, fmt.Sprintf(`{"body": {"until": %q}}`, at))
+	},
 }
 
 // trial is a world in which one kind of work is tried. One node leads all keys, as an owner's own node usually does.
@@ -39,23 +45,26 @@ type trial struct {
 
 func withKind(t *testing.T, kind string, test func(*testing.T, *trial)) {
 	withWorld(t, func(t *testing.T, w *world) {
-		w.setTaskConcurrency(2000) // a result is due when its task ends
+		if kind == durablekeys.KindTask {
+			w.setTaskConcurrency(4) // as the other kinds have
+		} else {
+			w.setTaskConcurrency(2000) // a result is due when its task ends
+		}
 		w.Reshard(data, fsm.Layout{Shards: 1})
 		pass(10 * time.Second)
 		test(t, &trial{world: w, kind: kind, began: map[string][]time.Time{}})
 	})
 }
 
+// forEachKind runs a test of slots or failures for every kind.
 func forEachKind(t *testing.T, test func(*testing.T, *trial)) {
 	for _, kind := range turns.NewRunner(turns.Config{Queue: &scheduler.Queue{}}).Kinds() {
-		if !kind.IsTask { // which waits for no key, and has task_test.go
-			t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
-		}
+		t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
 	}
 }
 
-// forSomeKinds is forEachKind for a slow test of the scheduler, which all kinds share. The ci tier takes alarms and
-// messages, and the nightly tier takes every kind.
+// forSomeKinds is forEachKind for a slow test of the scheduler, which all kinds share. The ci tier takes alarms,
+// messages and tasks, and the nightly tier takes every kind.
 func forSomeKinds(t *testing.T, test func(*testing.T, *trial)) {
 	tier.Require(t, tier.CI)
 	if tier.Includes(tier.Nightly) {
@@ -63,7 +72,7 @@ func forSomeKinds(t *testing.T, test func(*testing.T, *trial)) {
 		return
 	}
 
-	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindMessage} {
+	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindTask} {
 		t.Run(kind, func(t *testing.T) { withKind(t, kind, test) })
 	}
 }
@@ -77,7 +86,7 @@ func (w *trial) schedule(delay time.Duration, keys ...string) (due time.Time) {
 			time.AfterFunc(time.Until(due), func() { s.Close(durablekeys.ByClient) })
 			continue
 		}
-		if got := w.post(key, setters[w.kind](key, at)); !strings.HasPrefix(got, "200 ") {
+		if got := w.post(key, setters[w.kind](key, at, time.Until(due))); !strings.HasPrefix(got, "200 ") {
 			w.t.Fatal(got)
 		}
 	}

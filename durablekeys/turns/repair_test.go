@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/repair"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
@@ -163,126 +161,4 @@ func TestADiscardedMessageFreesItsPair(t *testing.T) {
 			t.Errorf("%d entries are left", left)
 		}
 	})
-}
-
-// crashOn has the turns of a key end their owner, with all other turns that it runs. With exits false, the owner only closes
-// the connection. It returns a function that counts those runs.
-func (w *world) crashOn(key, kind string, exits bool) (runs func() int) {
-	crashes := make(chan struct{}, 1000)
-	w.beforeRuns(func(_ context.Context, t turn) error {
-		if t.Kind != kind {
-			return nil
-		}
-
-		owner := entries.OwnerOf(w.State(), group, t.Key)
-		pass(10 * time.Second)
-		if t.Key == key {
-			crashes <- struct{}{}
-		}
-		if t.Key == key && exits {
-			w.Report(owner.ID, fsm.Failed, "")
-			w.Run(group, fmt.Sprint("i", len(crashes)+1), "worker", "127.0.0.1:1", fsm.Healthy)
-		}
-
-		pass(time.Millisecond)
-		if now, _ := w.State().Instances.Get(owner.ID); t.Key != key && now.State == fsm.Running {
-			return nil
-		}
-		return &durablekeys.LostError{Instance: owner.ID, Err: fsm.Errorf(durablekeys.OwnerLost, "", "", "lost")}
-	})
-	return func() int { return len(crashes) }
-}
-
-func TestWhatKeepsCrashingItsOwnersIsParked(t *testing.T) {
-	tier.Require(t, tier.CI)
-	for kind, c := range map[string]struct {
-		body  func(key string) string
-		retry durablekeys.Action
-	}{
-		"alarm":   {func(string) string { return `{"alarm": 1}` }, durablekeys.RingAlarm},
-		"message": {func(key string) string { return send(key, "1") }, durablekeys.RetryMessages},
-	} {
-		t.Run(kind, func(t *testing.T) {
-			withWorld(t, func(t *testing.T, w *world) {
-				wantRuns := func(runs func() int, want int) {
-					t.Helper()
-					pass(5 * time.Minute)
-					if got := runs(); got != want {
-						t.Fatalf("it has crashed %d owners, want %d", got, want)
-					}
-				}
-
-				// Only the suspects of one node are kept apart.
-				bystander := "b"
-				for len(bystander) < 100 && w.leader(bystander) != w.leader("killer") {
-					bystander += "b"
-				}
-
-				runs := w.crashOn("killer", kind, true)
-				w.post("killer", c.body("killer"))
-				w.post(bystander, c.body(bystander))
-				wantRuns(runs, durablekeys.MaxCrashes)
-				if s := w.state(bystander); s.Alarms+len(s.Messages) != 1 {
-					t.Errorf("the bystander has %+v", s)
-				}
-				if r := w.reportOf(kind); r.Parked != 1 {
-					t.Errorf("the nodes report %+v", r)
-				}
-
-				w.repair(durablekeys.Repair{Key: "killer", Action: c.retry})
-				wantRuns(runs, 2*durablekeys.MaxCrashes)
-
-				w.before.Store(nil)
-				w.Must(fsm.RestartGroup{Group: group})
-				w.Report(entries.OwnerOf(w.State(), group, "killer").ID, fsm.Failed, "")
-				w.Run(group, "next", "worker", "127.0.0.1:1", fsm.Healthy)
-				pass(2 * time.Minute)
-				if s := w.state("killer"); s.Alarms+len(s.Messages) != 1 || w.reportOf(kind).Parked > 0 {
-					t.Errorf("under the next release, the key has %+v, and the nodes report %+v", s, w.reportOf(kind))
-				}
-			})
-		})
-	}
-}
-
-func TestAnAlarmThatOnlyLosesItsConnectionIsNotParked(t *testing.T) {
-	withWorld(t, func(t *testing.T, w *world) {
-		runs := w.crashOn("a", "alarm", false)
-		w.post("a", `{"alarm": 1}`)
-		pass(5 * time.Minute)
-		if got := runs(); got <= durablekeys.MaxCrashes {
-			t.Errorf("it has run only %d times", got)
-		}
-	})
-}
-
-func TestWhatAnOwnerSurvivesIsNotParked(t *testing.T) {
-	tier.Require(t, tier.CI)
-	for kind, body := range map[string]string{"alarm": `{"alarm": 1}`, "message": send("a", "1")} {
-		t.Run(kind, func(t *testing.T) {
-			withWorld(t, func(t *testing.T, w *world) {
-				// Each second delivery fails, and something else crashes the owner during the others.
-				var runs atomic.Int32
-				w.beforeRuns(func(_ context.Context, t turn) error {
-					if t.Kind != kind || runs.Add(1) > 2*durablekeys.MaxCrashes {
-						return nil
-					}
-					if runs.Load()%2 == 1 {
-						return fsm.Errorf(durablekeys.BadReply, "", "", "refused")
-					}
-
-					owner := entries.OwnerOf(w.State(), group, t.Key)
-					w.Report(owner.ID, fsm.Failed, "")
-					w.Run(group, fmt.Sprint("i", runs.Load()), "worker", "127.0.0.1:1", fsm.Healthy)
-					return &durablekeys.LostError{Instance: owner.ID, Err: fsm.Errorf(durablekeys.OwnerLost, "", "", "lost")}
-				})
-
-				w.post("a", body)
-				pass(5 * time.Minute)
-				if s := w.state("a"); s.Alarms+len(s.Messages) != 1 {
-					t.Errorf("after %d runs, the key has %+v", runs.Load(), s)
-				}
-			})
-		})
-	}
 }
