@@ -98,6 +98,10 @@ func DescribeFailure(status int) string {
 		return "no response within --alarm-timeout"
 	case status == StatusCrashed:
 		return "its owner has crashed"
+	case status == StatusNoTasks:
+		return "the version does not handle tasks"
+	case status == StatusNoListeners:
+		return "the version does not handle listeners"
 	case status == StatusParked:
 		return "parked until the next version or a retry, because it has crashed " + strconv.Itoa(MaxCrashes) + " owners"
 	}

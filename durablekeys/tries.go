@@ -21,6 +21,8 @@ const (
 	MaxCrashes = 4
 	// The pause after a failure doubles from firstPause to about defaultMaxPause.
 	firstPause, defaultMaxPause = time.Second, time.Minute
+	// The interval at which held work is searched again grows with its age, from firstHold to maxHold.
+	firstHold, maxHold = 5 * time.Second, time.Minute
 	// maxErrorLength bounds the stored description of a failure.
 	maxErrorLength = 300
 )
@@ -80,6 +82,16 @@ func (o Outcome) pauseAfter(f *Failure, random float64) time.Duration {
 		pause = min(pause, o.MaxPause)
 	}
 	return max(pause, time.Duration(float64(o.RetryAfter)*(1+random/10)))
+}
+
+// Held returns the failure of work that stays in its position until its key is resumed, or a version handles it. Both are
+// noticed at once, so RetryIn only bounds the delay of a change that was missed. status is one of [Failure.IsWaiting].
+func Held(status int, due, now time.Time) *Failure {
+	f := &Failure{Status: status, Error: DescribeFailure(status), RetryIn: maxHold, Due: due}
+	if status != StatusPaused {
+		f.RetryIn = min(max(now.Sub(due)/10, firstHold), maxHold)
+	}
+	return f
 }
 
 // describe returns a failure with the outcome's status and its description.

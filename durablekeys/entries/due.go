@@ -75,6 +75,8 @@ type Due struct {
 	HasTimedOut, IsSuspect bool
 	// IsRetry says of a task that an earlier run has failed.
 	IsRetry bool
+	// IsPaused says of a task, a result or a closing turn that its key is paused.
+	IsPaused bool
 	// Run is that of a task or a result.
 	Run Run
 	// HasOtherTasks says of a task that its key has further tasks or results.

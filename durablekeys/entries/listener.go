@@ -157,6 +157,7 @@ func WalkListeners(shard Shard, from string, visit func(key, id string)) (next s
 func describeClosing(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.listenerName(d.Suffix))
 	if l, err := k.parseListener(d.Suffix, stored); err == nil {
+		d.IsPaused = k.isPausedIn(shard)
 		return d.with(l.Tries)
 	}
 	return d
@@ -184,19 +185,11 @@ func FailClosing(shard Shard, owner, id string, f *durablekeys.Failure, now time
 		return Result{}, err
 	}
 
-	retryIn := f.RetryIn
-	if f.IsWaiting() || f.Status == durablekeys.StatusParked { // thousands may wait for days
-		retryIn = max(retryIn, min(now.Sub(l.Since)/10, maxClosingPause))
-	}
-
 	l.Tries = l.After(f)
-	l.nextTry = time.UnixMilli(roundUp(now.Add(retryIn)))
+	l.nextTry = time.UnixMilli(roundUp(now.Add(f.RetryIn)))
 	l.save()
 	return k.result, nil
 }
-
-// maxClosingPause bounds the interval of a closing turn that waits for an operator, which grows with its age.
-const maxClosingPause = 5 * time.Minute
 
 // find implements [Cause]. Its error has the kind Moved.
 func (l *Listener) find(k *key) (response string, isDone bool, err error) {

@@ -11,7 +11,8 @@ import (
 //
 //	h{KEY}    nothing
 //
-// A key does not know who has work for it, so resuming wakes nobody. The work is tried again at intervals.
+// Its tasks, results and closing turns stay in their positions, and resuming has them searched again. Its alarm is tried again
+// at intervals, and so are its messages, because a key does not know who has some for it.
 
 const (
 	// maxPauseCheck bounds the interval of messages, which grows with their age.
@@ -40,8 +41,10 @@ func CountPauses(shard Countable) int { return shard.Count(pauseKind+"{", pauseK
 
 func (k *key) pauseName() string { return pauseKind + tagOf(k.name) }
 
-func (k *key) isPaused() bool {
-	_, exists := k.shard.Get(k.pauseName())
+func (k *key) isPaused() bool { return k.isPausedIn(k.shard) }
+
+func (k *key) isPausedIn(shard interface{ Get(string) (string, bool) }) bool {
+	_, exists := shard.Get(k.pauseName())
 	return exists
 }
 
@@ -54,6 +57,9 @@ func (r *repair) pause() error {
 func (r *repair) resume() error {
 	if r.k.isPaused() {
 		r.k.shard.Delete(r.k.pauseName())
+		for _, first := range []Position{FirstTask, FirstResult, FirstClosing} {
+			r.k.result.schedule(first)
+		}
 	}
 	r.k.result.IsUpkeep = true
 	return nil

@@ -21,6 +21,8 @@ type Kind struct {
 	IsInternal bool
 	// IsTask says that the work runs without its key, and has slots and lanes of its own.
 	IsTask bool
+	// Holds, which may be nil, returns why work cannot be delivered now, or nil. Such work gets no job. It must not wait.
+	Holds func(job Job) *durablekeys.Failure
 	// Deliver tries the work once, and then deletes it or moves it to its next try. Work for an owner enters the [Queue] first.
 	Deliver func(ctx context.Context, job Job) Result
 }
@@ -56,6 +58,8 @@ type Result struct {
 	Delivered int
 	// Failure is nil unless a delivery has failed.
 	Failure *durablekeys.Failure
+	// IsHeld says that the work is still at its position, for the reason in Failure. See held.go.
+	IsHeld bool
 	// IsUnfinished says that the work may still be at its position, where it is searched again. An error implies that.
 	IsUnfinished bool
 	// Err is an error of Paceline, which is no failure of the program.

@@ -52,12 +52,15 @@ type group struct {
 	postponed  map[lane]bookmarks
 	// servedAt has, for the keys with postponed tasks, when their last jobs have ended.
 	servedAt map[lane]time.Time
+	held     heldWork
 	// repeats are the searches for the work of jobs that have ended.
 	repeats []search
 	tallies map[*Kind]*tally
 }
 
-func (g *group) isIdle() bool { return len(g.jobs)+len(g.postponed)+len(g.repeats) == 0 }
+func (g *group) isIdle() bool {
+	return len(g.jobs)+len(g.postponed)+len(g.held.bookmarks)+len(g.repeats) == 0
+}
 
 // jobID names a piece of work, which has one job at a time.
 type jobID struct {
@@ -129,8 +132,8 @@ func (s *Scheduler) round(ctx context.Context) (pause time.Duration, hasWork boo
 		isDeliverable := IsDeliverable(s.cluster.State(), name)
 		mayRun := func(b bookmark) bool { return isDeliverable || b.position == Everything || s.kindAt(b).IsInternal }
 
-		searches, hasFullLanes := s.resume(name)
-		if hasFullLanes && isDeliverable {
+		searches, awaitsOwners := s.resume(name)
+		if awaitsOwners && isDeliverable {
 			pause, hasWork = min(pause, ownerCheck), true
 		}
 
@@ -184,13 +187,14 @@ func (s *Scheduler) kindAt(b bookmark) *Kind {
 }
 
 // resume returns the searches for work that was found before. If keys have moved, all that work looks for new lanes.
-func (s *Scheduler) resume(name string) (searches []search, hasFullLanes bool) {
+func (s *Scheduler) resume(name string) (searches []search, awaitsOwners bool) {
 	shares := s.cfg.Queue.sharesOf(name)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	g := s.group(name)
+	s.releaseHeld(name, g, shares)
 	if !g.shares.hasSameOwners(shares) {
 		for _, all := range g.postponed {
 			for _, b := range all {
@@ -203,7 +207,7 @@ func (s *Scheduler) resume(name string) (searches []search, hasFullLanes bool) {
 
 	searches = append(g.repeats, g.resumeLanes()...)
 	g.shares, g.repeats = shares, nil
-	return searches, len(g.postponed) > 0
+	return searches, len(g.postponed)+len(g.held.bookmarks) > 0
 }
 
 // search begins jobs for the work after a bookmark, and notes where to go on.
@@ -260,6 +264,10 @@ func (s *Scheduler) begin(ctx context.Context, g *group, job Job, from *lane) {
 		return
 	}
 
+	if s.holds(g, job) {
+		return
+	}
+
 	lanes := lanesOf(job, g.shares)
 	mustWait := func(l lane) bool { return g.isFull(l) || g.wouldPass(l, from) }
 	if n := slices.IndexFunc(lanes, mustWait); n >= 0 {
@@ -289,9 +297,7 @@ func (s *Scheduler) run(ctx context.Context, g *group, job *runningJob) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if isNews := g.tallyOf(job.Kind).record(job.Job, r, time.Since(began), s.cluster.Now()); isNews { // keys are users' data, so the log has none
-		s.cfg.Log.Warn("a delivery has failed, and will be retried", "group", job.Group, "kind", job.Kind.Name, "error", r.Failure.Error)
-	}
+	s.record(g, job.Job, r, time.Since(began))
 	if r.IsUnfinished {
 		g.repeats = append(g.repeats, search{bookmark: bookmark{job.Shard, job.Position}, isRepeat: true})
 	}
@@ -302,7 +308,17 @@ func (s *Scheduler) run(ctx context.Context, g *group, job *runningJob) {
 	delete(g.jobs, job.id())
 	g.countJob(job.lanes, -1)
 	g.noteServed(job, s.cluster.Now())
-	if len(g.repeats)+len(g.postponed) > 0 {
+	if len(g.repeats)+len(g.postponed) > 0 || r.IsHeld {
 		s.agenda.Wake()
+	}
+}
+
+// record counts how a job has ended, and notes work that is held. The caller has the lock.
+func (s *Scheduler) record(g *group, job Job, r Result, took time.Duration) {
+	if r.IsHeld {
+		g.held.hold(job, r.Failure, s.cluster.Now())
+	}
+	if isNews := g.tallyOf(job.Kind).record(job, r, took, s.cluster.Now()); isNews { // keys are users' data, so the log has none
+		s.cfg.Log.Warn("a delivery has failed, and will be retried", "group", job.Group, "kind", job.Kind.Name, "error", r.Failure.Error)
 	}
 }

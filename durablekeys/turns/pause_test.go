@@ -76,16 +76,13 @@ func TestAPauseHoldsEveryKind(t *testing.T) {
 
 		w.resume("a")
 		pass(11 * time.Second)
-		if w.kind == durablekeys.KindClose { // thousands of them can wait, so old ones ask rarely
-			pass(5 * time.Minute)
-		}
 		w.wantCommitted("a", 1)
 	})
 }
 
 func TestAPauseStopsARunningTurn(t *testing.T) {
 	tier.Require(t, tier.CI)
-	forEachKind(t, func(t *testing.T, w *trial) {
+	forEachKind(t, func(t *testing.T, w *trial) { // a task's run goes on, and its result waits
 		w.takes(only(20*time.Second, func(run turn) bool { return run.Kind == w.kind }))
 		w.schedule(time.Second, "a")
 		pass(5 * time.Second)

@@ -15,9 +15,6 @@ import (
 
 // This file has what results and closing turns share: each is one record, which its turn's commit deletes.
 
-// versionCheck is how long work waits for a version that handles it, before it is tried again.
-const versionCheck = 5 * time.Second
-
 // Handles reports whether the version that gets a key's next request handles something, as far as a state shows.
 func Handles(st *fsm.State, group, key, work string) bool {
 	_, handles := versionAt(st, group, key)
@@ -44,13 +41,26 @@ func isUnhandled(err error) bool {
 	return fsm.KindOf(err) == durablekeys.Unhandled || fsm.KindOf(err) == durablekeys.NoTurns
 }
 
-// unhandled returns the failure of a job whose owner's version lacks something.
-func unhandled(job scheduler.Job, needs string) *durablekeys.Failure {
-	f := &durablekeys.Failure{Status: durablekeys.StatusNoTasks, Error: "the version does not handle " + needs, RetryIn: versionCheck, Due: job.At}
-	if needs == fsm.HandlesListeners {
-		f.Status = durablekeys.StatusNoListeners
+// holdsWithout returns the [scheduler.Kind].Holds of work that its owner's version must handle.
+func (r *Runner) holdsWithout(needs string) func(scheduler.Job) *durablekeys.Failure {
+	return func(job scheduler.Job) *durablekeys.Failure {
+		switch {
+		case job.IsPaused:
+			return durablekeys.Held(durablekeys.StatusPaused, job.At, r.cfg.Cluster.Now())
+		case !Handles(r.cfg.Cluster.State(), job.Group, job.Key, needs):
+			return r.awaitVersion(job, needs).Failure
+		}
+		return nil
 	}
-	return f
+}
+
+// awaitVersion holds work that its owner's version does not handle. It uses up nothing, and wakes no instance.
+func (r *Runner) awaitVersion(job scheduler.Job, needs string) scheduler.Result {
+	status := durablekeys.StatusNoTasks
+	if needs == fsm.HandlesListeners {
+		status = durablekeys.StatusNoListeners
+	}
+	return scheduler.Result{Failure: durablekeys.Held(status, job.At, r.cfg.Cluster.Now()), IsHeld: true}
 }
 
 // stepOf returns a step on a job's key.
@@ -95,7 +105,7 @@ type storedTurn struct {
 func (r *Runner) deliverStored(w storedWork) func(context.Context, scheduler.Job) scheduler.Result {
 	return func(ctx context.Context, job scheduler.Job) scheduler.Result {
 		result := r.runStored(ctx, job, w)
-		if f := result.Failure; f != nil {
+		if f := result.Failure; f != nil && !result.IsHeld {
 			result.Err = r.write(ctx, stepOf(job, func(shard entries.Shard, now time.Time) (entries.Result, error) { return w.fail(job, f, shard, now) }))
 		}
 		return result
@@ -105,10 +115,6 @@ func (r *Runner) deliverStored(w storedWork) func(context.Context, scheduler.Job
 // runStored runs the turn of a record, unless that is parked. The record need not be committed yet, because the turn's own
 // commit rests on it.
 func (r *Runner) runStored(ctx context.Context, job scheduler.Job, w storedWork) scheduler.Result {
-	if !Handles(r.cfg.Cluster.State(), job.Group, job.Key, w.needs) {
-		return scheduler.Result{Failure: unhandled(job, w.needs)}
-	}
-
 	ticket, err := r.cfg.Queue.Enter(ctx, job.Work(), math.MaxInt64)
 	if err != nil {
 		return scheduler.Result{Err: err}
@@ -137,7 +143,7 @@ func (r *Runner) runStored(ctx context.Context, job scheduler.Job, w storedWork)
 	case ctx.Err() != nil: // the node stops, which is no failure of the program
 		return scheduler.Result{Err: ctx.Err()}
 	case isUnhandled(err):
-		return scheduler.Result{Failure: unhandled(job, w.needs)}
+		return r.awaitVersion(job, w.needs)
 	case isRefusal(err):
 		return scheduler.Result{IsUnfinished: true}
 	case err != nil:

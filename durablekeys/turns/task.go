@@ -32,11 +32,8 @@ func (j *taskJob) name() taskName { return taskName{j.job.Shard.Keyspace, j.ref.
 // deliverTask runs a task once, unless another process does. The run needs neither its key nor the lead, and so outlasts both.
 func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.Result {
 	j := &taskJob{Runner: r, job: job, ref: taskRefOf(job)}
-	switch {
-	case r.isRunningElsewhere(ctx, j.name(), job.Run.Process):
+	if r.isRunningElsewhere(ctx, j.name(), job.Run.Process) {
 		return scheduler.Result{Err: j.postpone(ctx, &durablekeys.Failure{Status: durablekeys.StatusPaused, RetryIn: askEvery})}
-	case !Handles(r.cfg.Cluster.State(), job.Group, job.Key, fsm.HandlesTasks):
-		return j.awaitVersion(ctx)
 	}
 
 	ticket, err := r.cfg.Queue.Enter(ctx, job.Work(), math.MaxInt64)
@@ -77,12 +74,6 @@ func (j *taskJob) postpone(ctx context.Context, f *durablekeys.Failure) error {
 	return j.write(ctx, stepOf(j.job, func(shard entries.Shard, now time.Time) (entries.Result, error) { return j.ref.Fail(shard, f, now) }))
 }
 
-// awaitVersion puts off work that the owner's version does not know. It uses up nothing, and wakes no instance.
-func (j *taskJob) awaitVersion(ctx context.Context) scheduler.Result {
-	f := unhandled(j.job, fsm.HandlesTasks)
-	return scheduler.Result{Failure: f, Err: j.postpone(ctx, f)}
-}
-
 // begin returns the task once its record is committed, names this process, and this node is known to lead its shard.
 func (j *taskJob) begin(ctx context.Context) (task *entries.Task, err error) {
 	err = j.commitStep(ctx, stepOf(j.job, func(shard entries.Shard, now time.Time) (result entries.Result, err error) {
@@ -106,7 +97,7 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 	case isTransient(err): // the key has another owner
 		return scheduler.Result{IsUnfinished: true}
 	case isUnhandled(err):
-		return j.awaitVersion(ctx)
+		return j.awaitVersion(j.job, fsm.HandlesTasks)
 	}
 	defer ticket.Leave(fsm.KindOf(err) == durablekeys.TimedOut)
 

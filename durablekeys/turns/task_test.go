@@ -304,7 +304,7 @@ func TestAVersionWithoutTasksStartsAndGetsNone(t *testing.T) {
 		}
 
 		w.lacksTasks.Store(false)
-		pass(10 * time.Second)
+		pass(time.Minute + time.Second) // no state shows this change
 		w.wantCommitted("a", 2)
 		w.wantTaskRuns("a", 1)
 	})
