@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// chargeAttempts is the number of attempts of the example's task.
+	// chargeAttempts is the number of attempts that the tests give the example's task.
 	chargeAttempts = 5
 	// unseenAttempts is how many of them a lost machine may fail before they reach the provider.
 	unseenAttempts = 2

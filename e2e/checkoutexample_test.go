@@ -8,6 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,12 +30,29 @@ var (
 
 // deploy deploys both groups as the example's README does, with further flags.
 func (form checkoutForm) deploy(f *fleet, p *cardProvider, flags string) {
-	folder := "../examples/checkout/" + form.folder
+	folder := form.withFewAttempts(f.t)
 	command := func(group string) string { return strings.ReplaceAll(form.command, "GROUP", group) + " " + flags }
 
 	f.reachesNewestLevel()
 	deployTurns(f, "billing", folder, command("billing")+" --path-prefix /customers --handles groups --senders checkout")
 	deployTurns(f, "checkout", folder, command("checkout")+" --path-prefix /orders --handles tasks --env PAYMENTS_URL="+p.url)
+}
+
+// withFewAttempts returns a copy of the form's folder whose task has chargeAttempts. With the default, an order would take nine
+// minutes to become uncertain.
+func (form checkoutForm) withFewAttempts(t testing.TB) string {
+	folder := t.TempDir()
+	must(t, os.CopyFS(folder, os.DirFS("../examples/checkout/"+form.folder)))
+
+	name := filepath.Join(folder, map[string]string{"python": "checkout.py", "node": "checkout.mjs"}[form.folder])
+	text, err := os.ReadFile(name)
+	must(t, err)
+	taskList := regexp.MustCompile(`tasks"?: \[\{`)
+	if !taskList.Match(text) {
+		t.Fatalf("%s starts no task", name)
+	}
+	must(t, os.WriteFile(name, taskList.ReplaceAll(text, fmt.Appendf(nil, `$0"attempts": %d, `, chargeAttempts)), 0))
+	return folder
 }
 
 func deployTurns(f *fleet, group, folder, flags string) {
