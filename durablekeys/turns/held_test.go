@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// replaceVersion replaces the owner with one whose version handles something.
+// replaceVersion is deploy without a wait.
 func (w *world) replaceVersion(old, next string, handles ...string) {
 	g, _ := w.State().Groups.Get(group)
 	w.Must(fsm.PutTemplate{Template: fsm.Template{Name: next, Driver: "process", Command: "/" + next, Turns: true, Handles: handles}})
@@ -43,8 +43,8 @@ func TestWaitingWorkIsNotWrittenAndRunsAsSoonAsItMay(t *testing.T) {
 	}
 	causes := map[string]struct{ begin, end func(*world) }{
 		"a version": {
-			func(w *world) { w.replaceVersion("i1", "without") },
-			func(w *world) { w.replaceVersion("without", "with", fsm.HandlesTasks, fsm.HandlesListeners) },
+			func(w *world) { w.replaceVersion("i1", "i2") },
+			func(w *world) { w.replaceVersion("i2", "i3", fsm.HandlesTasks, fsm.HandlesListeners) },
 		},
 		"a pause": {eachKey((*world).pause), eachKey((*world).resume)},
 	}

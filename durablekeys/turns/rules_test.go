@@ -52,3 +52,22 @@ var turnRules = []fsmtest.Rule{
 func TestTurnRules(t *testing.T) {
 	fsmtest.CheckRules(t, turnRules, "OneRunOfEach|TakeTurns|UsesAllSlots|Storm|Cancell|FullStore.*Results")
 }
+
+// failureRules are those of ADR 150.
+var failureRules = []fsmtest.Rule{
+	{Name: "a crash uses no attempt", File: "task.go", With: "o.IsExcused = countsCrashes", Without: "o.IsExcused = false"},
+	{Name: "level 16 stores no crashes of a task", File: "task.go", With: "f.Crashed = 0", Without: ""},
+	{Name: "a last attempt waits for a late report", File: "task.go", With: "wait = lastCrashWait", Without: ""},
+	{Name: "a stop uses no attempt", File: "task.go", With: "!isStoppedOrCutOff(st, lost.Instance)", Without: `lost.Instance != ""`},
+	{Name: "a hang is a crash", File: "failure.go", With: "(isUnhealthy && isReplaced)", Without: "(isUnhealthy && isReplaced && key == \"\")"},
+	{Name: "one unhealthy owner is one crash", File: "failure.go", With: "(isUnhealthy && isReplaced)", Without: "(isUnhealthy && (isReplaced || key != \"\"))"},
+	{Name: "a result inherits no crashes", File: "../entries/result.go", With: "Tries{Used: t.Used}", Without: "Tries{Used: t.Used, Crashes: t.Crashes}"},
+	{Name: "suspects of both sets of slots are kept apart", File: "../scheduler/suspects.go", With: "other.suspects > 0", Without: "other.suspects < 0"},
+	{Name: "a long suspect task lets turns pass", File: "../scheduler/suspects.go", With: "t.slots.hasLongSuspect = true", Without: ""},
+	{Name: "a new version finds held work", File: "../scheduler/held.go", With: "isUnchanged && s.cluster", Without: "(isUnchanged || name != \"\") && s.cluster"},
+	{Name: "a resume finds held work", File: "../entries/pause.go", With: "r.k.result.schedule(first)", Without: "_ = first"},
+}
+
+func TestFailureRules(t *testing.T) {
+	fsmtest.CheckRules(t, failureRules, "Parked|Crash|Suspect|StoppingHealthy|WaitingWorkIsNot")
+}

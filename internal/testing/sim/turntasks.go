@@ -139,6 +139,9 @@ func (l *taskLoad) runTask(key, id, body string) map[string]any {
 	switch {
 	case l.t.failsOneIn(3):
 		r.reply, reply = "", map[string]any{"status": http.StatusInternalServerError}
+		if oneIn(4) {
+			reply = map[string]any{"retryAfter": 1.5, "error": "rate limited"}
+		}
 	case oneIn(10):
 		reply = map[string]any{"error": r.reply}
 	}
