@@ -23,7 +23,7 @@ var (
 	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
 	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
 	turnsParked   = prometheus.NewDesc("paceline_turns_parked",
-		"Alarms, messages, results and closing turns that have crashed their owners, and wait at this node for the next version or a retry, up to 1,000 of each kind.",
+		"Alarms, messages, tasks, results and closing turns that have crashed their owners, and wait at this node for the next version or a retry, up to 1,000 of each kind.",
 		[]string{"group", "kind"}, nil)
 
 	alarmDeliveries = prometheus.NewDesc("paceline_alarm_deliveries_total",
