@@ -179,7 +179,7 @@ func TestASuspectTurnWaitsAMinuteForASuspectTask(t *testing.T) {
 		isAlarmRefused.Store(true)
 		w.beforeRuns(func(ctx context.Context, run turn) error {
 			switch {
-			case isPost(run):
+			case run.Kind == durablekeys.KindRequest:
 			case len(w.runsOf(run.Key, run.Kind)) == 1:
 				pass(2 * time.Second)
 				return errLost("i1")

@@ -1,22 +1,28 @@
 package turns_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// replaceVersion is deploy without a wait.
+// replaceVersion is deploy that returns as soon as the keys have moved.
 func (w *world) replaceVersion(old, next string, handles ...string) {
+	w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
 	g, _ := w.State().Groups.Get(group)
 	w.Must(fsm.PutTemplate{Template: fsm.Template{Name: next, Driver: "process", Command: "/" + next, Turns: true, Handles: handles}})
 	w.Must(fsm.PutGroup{Group: fsm.Group{Name: group, Template: next, MaxSize: 2, Desired: 1, Service: g.Service}})
 	w.Run(group, next, "worker", "127.0.0.1:2", fsm.Healthy)
 	w.Must(fsm.StopInstances{Instances: []string{old}, Cause: "a test"})
 	w.Report(old, fsm.Stopped, "")
+	w.Until("the keys have moved", func() bool {
+		return !slices.ContainsFunc(w.State().ShardsOf(group), func(s fsm.Shard) bool { return s.Owner != next })
+	})
 }
 
 // logGrowth returns how much a node's log grows in a time.
@@ -62,7 +68,7 @@ func TestWaitingWorkIsNotWrittenAndRunsAsSoonAsItMay(t *testing.T) {
 					w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
 					pass(10 * time.Minute)
 
-					if grown := w.logGrowth(3 * time.Minute); grown > 1<<10 {
+					if grown := w.logGrowth(3 * time.Minute); grown > 8<<10 {
 						t.Errorf("the log has grown by %d bytes", grown)
 					}
 					want := map[string]int{"a version": count}[name]

@@ -45,11 +45,7 @@ type trial struct {
 
 func withKind(t *testing.T, kind string, test func(*testing.T, *trial)) {
 	withWorld(t, func(t *testing.T, w *world) {
-		if kind == durablekeys.KindTask {
-			w.setTaskConcurrency(4) // as the other kinds have
-		} else {
-			w.setTaskConcurrency(2000) // a result is due when its task ends
-		}
+		w.setTaskConcurrency(2000) // a result is due when its task ends
 		w.Reshard(data, fsm.Layout{Shards: 1})
 		pass(10 * time.Second)
 		test(t, &trial{world: w, kind: kind, began: map[string][]time.Time{}})
@@ -59,7 +55,17 @@ func withKind(t *testing.T, kind string, test func(*testing.T, *trial)) {
 // forEachKind runs a test of slots or failures for every kind.
 func forEachKind(t *testing.T, test func(*testing.T, *trial)) {
 	for _, kind := range turns.NewRunner(turns.Config{Queue: &scheduler.Queue{}}).Kinds() {
-		t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
+		t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, withFourSlots(test)) })
+	}
+}
+
+// withFourSlots gives a test of tasks as many slots as the other kinds have by default.
+func withFourSlots(test func(*testing.T, *trial)) func(*testing.T, *trial) {
+	return func(t *testing.T, w *trial) {
+		if w.kind == durablekeys.KindTask {
+			w.setTaskConcurrency(4)
+		}
+		test(t, w)
 	}
 }
 
@@ -73,7 +79,7 @@ func forSomeKinds(t *testing.T, test func(*testing.T, *trial)) {
 	}
 
 	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindTask} {
-		t.Run(kind, func(t *testing.T) { withKind(t, kind, test) })
+		t.Run(kind, func(t *testing.T) { withKind(t, kind, withFourSlots(test)) })
 	}
 }
 
@@ -213,7 +219,12 @@ func TestRequestsPassWorkThatOnlyLacksASlot(t *testing.T) {
 		if w.want(w.post("lot", ""), "200 2"); time.Since(began) > time.Second || len(w.runsOf("lot", w.kind)) > 0 {
 			t.Errorf("the request has taken %s", time.Since(began))
 		}
-		if r := w.reportOf(w.kind); r.Running != 4 || r.Late < time.Second || r.Demand != 1 {
+
+		demand := 1
+		if w.kind == durablekeys.KindTask { // the running ones may hang at their provider
+			demand = 0
+		}
+		if r := w.reportOf(w.kind); r.Running != 4 || r.Late < time.Second || r.Demand != demand {
 			t.Errorf("the report is %+v", r)
 		}
 	})

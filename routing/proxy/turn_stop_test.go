@@ -22,6 +22,7 @@ func TestATaskThatTheProxyGivesUpNamesItsOwner(t *testing.T) {
 			f.Drain("n", fsm.Healthy)
 			f.giveTo("i1")
 			f.Report("n", fsm.Stopping, "")
+			f.Report("n", fsm.Stopped, "")
 		}, durablekeys.OwnerLost},
 		"an unhealthy owner": {time.Hour, func(f *turnFleet) {
 			f.Report("n", fsm.Running, fsm.Unhealthy)
