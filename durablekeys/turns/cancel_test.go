@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -63,6 +64,13 @@ func TestACancelledRunIsClosedAndFreesItsSlotAsAfterATimeout(t *testing.T) {
 				w.wantTaskRuns("a", 1)
 				if r := w.reportOf(durablekeys.KindTask); r.Failed != 0 {
 					t.Errorf("the report is %+v", r)
+				}
+
+				failed := turns.Count{Group: group, Kind: durablekeys.KindTask, Result: durablekeys.TurnFailed}
+				for name, n := range w.nodes {
+					if count := n.runner.Counts()[failed]; count != 0 {
+						t.Errorf("%s counts %d failed tasks", name, count)
+					}
 				}
 			})
 		})

@@ -2,6 +2,7 @@ package turns
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -187,7 +188,9 @@ func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err err
 	if err == nil && reply.Status/100 == 2 {
 		result = durablekeys.TurnCommitted
 	}
-	j.counts.raise(Count{Group: j.job.Group, Kind: durablekeys.KindTask, Result: result})
+	if !errors.Is(err, errCancelled) { // a cancellation is no failure of the program, and must not raise an alert
+		j.counts.raise(Count{Group: j.job.Group, Kind: durablekeys.KindTask, Result: result})
+	}
 	if j.cfg.Observe == nil {
 		return
 	}

@@ -43,6 +43,7 @@ var turnRules = []fsmtest.Rule{
 	{Name: "a task passes no bookmark", File: "../scheduler/scheduler.go", With: "g.wouldPass(l, from)", Without: "false"},
 	{Name: "the newest opening goes first", File: "../scheduler/decide.go", With: "oldest.waitedUntil(now) > lateOpening", Without: "false"},
 	{Name: "a run is closed only after the commit", File: "cancel.go", With: "err := pending.Wait(ctx); err != nil", Without: "pending == nil"},
+	{Name: "a cancelled run counts as no failure", File: "outcome.go", With: "!errors.Is(err, errCancelled)", Without: "!errors.Is(err, errors.ErrUnsupported)"},
 	{Name: "a discarded task is not wanted", File: "../entries/cancel.go", With: "t != nil && !t.IsEnded", Without: "t == nil || !t.IsEnded"},
 	{Name: "results may wait in a full store", File: "../entries/full.go", With: "total-largest > maxWaitingResults", Without: "true"},
 	{Name: "the largest result does not count", File: "../entries/full.go", With: "total-largest > maxWaitingResults", Without: "total > maxWaitingResults"},
