@@ -81,8 +81,8 @@ func (q *Queue) Check() (size int, err error) {
 	}
 
 	for _, s := range q.owners {
-		waitsForKey := slices.ContainsFunc(s.waiting, func(t *Ticket) bool { return t.key.running != nil })
-		if s.used > s.limit || s.used < running[s] || s.suspects > 1 || (s.used == 0 && !waitsForKey) {
+		isBlocked := slices.ContainsFunc(s.waiting, func(t *Ticket) bool { return t.key.running != nil || (t.IsSuspect && s.hasSuspect()) })
+		if s.used > s.limit || s.used < running[s] || s.suspects > 1 || (s.used == 0 && !isBlocked) {
 			return 0, fmt.Errorf("%d run, with the slots %+v", running[s], s)
 		}
 
