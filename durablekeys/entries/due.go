@@ -73,7 +73,7 @@ type Due struct {
 	At time.Time
 	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
 	HasTimedOut, IsSuspect bool
-	// IsRetry says of a task that an earlier run has failed.
+	// IsRetry says of a task that an earlier run has used an attempt, or has crashed its owner.
 	IsRetry bool
 	// IsPaused says of a task, a result or a closing turn that its key is paused.
 	IsPaused bool

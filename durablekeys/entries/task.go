@@ -174,7 +174,7 @@ func (k *key) eachTask(from string, use func(*Task) bool) (err error) {
 func describeTask(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.taskName(d.Suffix))
 	if t, err := k.parseTask(d.Suffix, stored); err == nil {
-		d.Run, d.IsRetry = t.Run, !t.IsEnded && t.Failures > 0
+		d.Run, d.IsRetry = t.Run, !t.IsEnded && (t.Used > 0 || t.Crashes.Count > 0)
 		d.IsPaused = k.isPausedIn(shard)
 		return d.with(t.Tries)
 	}

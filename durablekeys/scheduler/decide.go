@@ -27,7 +27,7 @@ type Work struct {
 	// Sender is the key that stores the work. HasTimedOut and IsSuspect are those of [entries.Due].
 	Sender                 string
 	HasTimedOut, IsSuspect bool
-	// IsRetry says of a task that an earlier run has failed.
+	// IsRetry says of a task that an earlier run has used an attempt, or has crashed its owner.
 	IsRetry bool
 	// MayExceed lets it have a second slot at a node whose share of the concurrency is one, so that no single key blocks it.
 	MayExceed bool

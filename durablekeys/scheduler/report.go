@@ -42,6 +42,8 @@ type Report struct {
 	Jobs              int
 	// Running counts the work that has its key, and Waiting that which waits for other work of its key.
 	Running, Waiting int
+	// LongestRun is for how long the oldest running work has had its key.
+	LongestRun time.Duration
 	// Delay is for how long the oldest work has been due that has not begun. Late is that of the work which lacks a slot.
 	// The retries of tasks have neither.
 	Delay, Late time.Duration
@@ -95,8 +97,8 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	delete(t.failing, job.id())
 	t.delivered += uint64(r.Delivered)
 	f := r.Failure
-	hasRun := r.Delivered > 0 || (f != nil && isOfRun(f.Status))
-	if job.Kind.IsTask && hasRun {
+	showsHealth := r.Delivered > 0 || (f != nil && (f.IsAttempt || f.Status == durablekeys.StatusCrashed)) // a deploy or a lost node does not
+	if job.Kind.IsTask && showsHealth {
 		t.runs.add(job.Key, f, now)
 	}
 	if f == nil || f.Status == durablekeys.StatusPaused {
@@ -128,14 +130,10 @@ func awaitsVersion(status int) bool {
 	return status == durablekeys.StatusNoTasks || status == durablekeys.StatusNoListeners
 }
 
-// isOfRun reports whether a status is that of work which was sent.
-func isOfRun(status int) bool {
-	return status != durablekeys.StatusPaused && status != durablekeys.StatusParked && !awaitsVersion(status)
-}
-
 // isHarmlessRetry reports whether work with a status is a task that has failed, and has left its owner running.
 func isHarmlessRetry(k *Kind, status int) bool {
-	return k.IsTask && isOfRun(status) && status != durablekeys.StatusCrashed
+	wasSent := status != durablekeys.StatusParked && !awaitsVersion(status)
+	return k.IsTask && wasSent && status != durablekeys.StatusCrashed
 }
 
 // Reports returns one for each topic that this node has seen.
@@ -188,7 +186,7 @@ func (s *Scheduler) isOfFailingKey(w *Work) bool {
 // addRuns adds the health of tasks. Stalled tasks are no demand.
 func (r *Report) addRuns(runs *taskRuns, now time.Time) {
 	runs.forget(now)
-	r.TaskHealth = runs.health(r.Late, now)
+	r.TaskHealth = runs.health(r.Late, r.LongestRun, now)
 	if r.IsStalled {
 		r.Demand = 0
 	}
@@ -251,6 +249,7 @@ func (q *Queue) reports(now time.Time, isFutile func(*Work) bool) map[Topic]Repo
 		if k.running != nil {
 			r := reports[Topic{id.group, k.running.Kind}]
 			r.Running++
+			r.LongestRun = max(r.LongestRun, time.Since(k.running.began))
 			reports[Topic{id.group, k.running.Kind}] = r
 		}
 

@@ -35,9 +35,8 @@ type TaskHealth struct {
 // taskRuns remembers how the recent runs of a group's tasks have ended.
 type taskRuns struct {
 	byKey map[string]keyRuns
-	// succeededAt is the time of the last success, and hasFailedSince says that a run has failed after it.
-	succeededAt    time.Time
-	hasFailedSince bool
+	// succeededAt is the time of the last success. failedAt is the time of the last failure, or zero if a success has followed.
+	succeededAt, failedAt time.Time
 
 	gaveUp         uint64
 	gaveUpByMinute map[time.Time]int
@@ -57,12 +56,12 @@ func (t *taskRuns) add(key string, f *durablekeys.Failure, now time.Time) {
 	}
 
 	k, isKnown := t.byKey[key]
-	t.hasFailedSince = f != nil
 	if f == nil {
 		k.goodwill = min(k.goodwill+1, maxGoodwill)
-		t.succeededAt = now
+		t.succeededAt, t.failedAt = now, time.Time{}
 	} else {
 		k.goodwill = max(k.goodwill-1, 0)
+		t.failedAt = now
 	}
 	if f == nil || k.goodwill == 0 { // only a success prolongs a key's health
 		k.at = now
@@ -89,8 +88,9 @@ func (t *taskRuns) isFailing(key string) bool {
 	return isKnown && k.goodwill == 0
 }
 
-// health judges the tasks. late is for how long the oldest has waited for a slot.
-func (t *taskRuns) health(late time.Duration, now time.Time) TaskHealth {
+// health judges the tasks. late is for how long the oldest has waited for a slot, and longestRun for how long the oldest
+// run has lasted. A wait alone proves no run slow, because a new leader or a resumed group inherits it.
+func (t *taskRuns) health(late, longestRun time.Duration, now time.Time) TaskHealth {
 	h := TaskHealth{GaveUp: t.gaveUp}
 	for _, count := range t.gaveUpByMinute {
 		h.GaveUpLately += count
@@ -102,8 +102,8 @@ func (t *taskRuns) health(late time.Duration, now time.Time) TaskHealth {
 	}
 
 	mostKeysFail := len(t.byKey)-h.HealthyKeys > h.HealthyKeys
-	allRunsFail := h.HealthyKeys == 0 && t.hasFailedSince
-	mayHang := late < provenSlow && !t.succeededAt.After(now.Add(-late))
+	allRunsFail := h.HealthyKeys == 0 && t.failedAt.After(now.Add(-max(late, longestRun)-keyMemory))
+	mayHang := min(late, longestRun) < provenSlow && !t.succeededAt.After(now.Add(-late))
 	h.IsStalled = late > 0 && (mostKeysFail || allRunsFail || mayHang)
 	return h
 }

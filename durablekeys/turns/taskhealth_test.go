@@ -130,6 +130,57 @@ func TestSlowTasksAreDemandOnceTheyOutlastTheDefaultTimeout(t *testing.T) {
 	})
 }
 
+func TestSlowTasksAreDemandAfterFailuresThatSayNothingOfTheirProvider(t *testing.T) {
+	for name, k := range map[string]struct {
+		err error
+		// earlier is a task that fails an hour before. Without it, the first run of each slow task fails.
+		earlier string
+	}{
+		"an hour ago":      {fsm.Errorf(durablekeys.BadReply, "", "", "the provider has refused"), `{"attempts": 1}`},
+		"without an owner": {fsm.Errorf(fsm.Internal, "", "", "no owner has got the task"), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var isFailing atomic.Bool
+			providerOf := func(string) provider {
+				if isFailing.Load() {
+					return func(context.Context) error { return k.err }
+				}
+				return respondsAfter(5 * time.Minute)
+			}
+			withProviders(t, providerOf, func(t *testing.T, w *world) {
+				isFailing.Store(true)
+				if k.earlier != "" {
+					w.post("dead", start(1, k.earlier))
+					pass(time.Second)
+					w.skip(time.Hour)
+					isFailing.Store(false)
+				}
+
+				w.post("a", start(4, `{"timeout": 600}`))
+				pass(time.Second)
+				isFailing.Store(false)
+				pass(80 * time.Second)
+				if r := w.reportOf(durablekeys.KindTask); r.Demand != 2 || r.IsStalled {
+					t.Errorf("the report is %+v", r)
+				}
+			})
+		})
+	}
+}
+
+func TestAnInheritedWaitDoesNotProveTasksSlow(t *testing.T) {
+	withProviders(t, func(string) provider { return failsAfter(durablekeys.DefaultTaskTimeout) }, func(t *testing.T, w *world) {
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
+		w.post("a", start(4, `{}`))
+		w.skip(time.Hour)
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
+		pass(30 * time.Second)
+		if r := w.reportOf(durablekeys.KindTask); r.Late < time.Hour || r.Demand != 0 || !r.IsStalled {
+			t.Errorf("the report is %+v", r)
+		}
+	})
+}
+
 func TestTasksThatGiveUpAreCountedForAnHour(t *testing.T) {
 	providerOf := func(key string) provider {
 		if strings.HasPrefix(key, "dead") {
