@@ -22,13 +22,14 @@ var comment = []byte(":\n\n")
 
 // Serve keeps the stream alive until it has been closed, or until the context of its client ends.
 func (e Events) Serve(client context.Context) {
-	tick := time.NewTicker(KeepAlive)
+	tick := time.NewTimer(untilKeepAlive())
 	defer tick.Stop()
 
 	for {
 		select {
 		case <-tick.C:
 			e.SendRaw(comment)
+			tick.Reset(untilKeepAlive())
 		case <-e.flushed:
 			return
 		case <-client.Done():

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
@@ -25,7 +26,15 @@ const (
 	closeWait = 5 * time.Second
 	// KeepAlive is after how long a silent client gets a ping, and the interval of an event stream's comments.
 	KeepAlive = 25 * time.Second
+	// keepAliveBatch is the interval at which pings and comments are sent. A longer one would delay requests by larger bursts.
+	keepAliveBatch = 250 * time.Millisecond
 )
+
+// untilKeepAlive returns [KeepAlive], shortened so that it ends with a batch. Otherwise each idle listener would wake the
+// process once for its ping, and once more for the pong.
+func untilKeepAlive() time.Duration {
+	return KeepAlive - keepAliveBatch + async.UntilTick(keepAliveBatch)
+}
 
 // Transport is the connection or stream beneath an outlet.
 type Transport interface {

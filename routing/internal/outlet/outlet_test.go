@@ -124,6 +124,26 @@ func TestASilentClientGetsAPingAndIsThenClosed(t *testing.T) {
 	})
 }
 
+func TestPingsAreSentInBatches(t *testing.T) {
+	const ping, pong = "\x89\x00", "\x8a\x80mask"
+	withWebSocket(t, func(s *served) {
+		began := time.Now()
+		for _, delay := range []time.Duration{0, 7 * time.Millisecond, 130 * time.Millisecond, 249 * time.Millisecond} {
+			time.Sleep(delay) //archtest:ok virtual time
+			_, _ = io.WriteString(s.client, pong)
+
+			s.expect(ping)
+			if took := time.Since(began); took != outlet.KeepAlive {
+				s.t.Errorf("after a pong that took %s, the next ping came %s after the last", delay, took)
+			}
+			began = time.Now()
+		}
+
+		s.expect("\x88\x08\x03\xe8client")
+		s.wantEnd(durablekeys.ByClient)
+	})
+}
+
 func TestAClientThatIgnoresItsCloseFrameIsCutOff(t *testing.T) {
 	withWebSocket(t, func(s *served) {
 		_, _ = io.WriteString(s.client, "\x82\x81maskx")

@@ -238,10 +238,10 @@ type libraryConn struct {
 
 // Read implements [net.Conn]. It pings a silent client, and gives up on one that stays silent.
 func (c *libraryConn) Read(b []byte) (int, error) {
-	n, err := c.socket.ReadWithin(b, KeepAlive)
+	n, err := c.socket.ReadWithin(b, untilKeepAlive())
 	if n == 0 && isTimeout(err) {
 		c.outlet.SendRaw(ping)
-		n, err = c.socket.ReadWithin(b, KeepAlive)
+		n, err = c.socket.ReadWithin(b, untilKeepAlive())
 	}
 
 	if err != nil {
