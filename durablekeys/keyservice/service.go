@@ -18,7 +18,10 @@ import (
 )
 
 // Cluster is what durable keys need of the cluster.
-type Cluster = repair.Cluster
+type Cluster interface {
+	repair.Cluster
+	listeners.Cluster
+}
 
 // Keys is the part of the store that holds the values and the agenda of durable keys.
 type Keys interface {
@@ -96,7 +99,11 @@ func (s *Service) Schedule(d Delivery) {
 		cfg.Cluster = d.WrapCluster(s.cfg.Cluster)
 	}
 
-	s.hub = listeners.NewHub(listeners.Config{Node: s.cfg.Node, Cluster: cfg.Cluster, Store: cfg.Store, Caller: backend})
+	watched := struct {
+		turns.Cluster
+		turns.Watcher
+	}{cfg.Cluster, s.cfg.Cluster}
+	s.hub = listeners.NewHub(listeners.Config{Node: s.cfg.Node, Cluster: watched, Store: cfg.Store, Caller: backend})
 	cfg.Audience = s.hub
 	s.runner = turns.NewRunner(cfg)
 

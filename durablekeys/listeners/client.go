@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -16,7 +15,7 @@ import (
 
 // Client has the listeners whose connections one process holds. It implements [durablekeys.ListenerOpener].
 type Client struct {
-	cluster scheduler.Cluster
+	cluster Cluster
 	turns   *turns.Client
 
 	// mu guards the pollers with their cohorts, and is held while connections are called.
@@ -36,7 +35,7 @@ type Count struct {
 }
 
 // NewClient returns a client.
-func NewClient(cluster scheduler.Cluster, taker *turns.Client) *Client {
+func NewClient(cluster Cluster, taker *turns.Client) *Client {
 	return &Client{
 		cluster: cluster, turns: taker,
 		pollers: map[shardID]*poller{}, idle: map[string]map[*idleness]bool{}, counts: map[Count]uint64{}, weights: map[shardID]int{},

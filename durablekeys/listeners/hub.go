@@ -18,11 +18,17 @@ const (
 	maxUpdate = 256 << 10
 )
 
+// Cluster is what listeners need of the cluster.
+type Cluster interface {
+	turns.Cluster
+	turns.Watcher
+}
+
 // Config is what a hub needs.
 type Config struct {
 	// Node is the name of the hub's.
 	Node    string
-	Cluster turns.Cluster
+	Cluster Cluster
 	Store   turns.Store
 	Caller  turns.Caller
 }

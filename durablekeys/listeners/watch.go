@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys/entries"
-	"github.com/pacelinehq/paceline/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // This file has the entry's side of a watch, and watchserve.go the leader's.
@@ -36,16 +35,14 @@ func placementOf(st *fsm.State, k keyID) placement {
 }
 
 // untilMoved returns a context that ends once this node's state differs from one of some placements.
-func untilMoved(ctx context.Context, cluster scheduler.Cluster, placements map[keyID]placement) (context.Context, context.CancelFunc) {
+func untilMoved(ctx context.Context, cluster Cluster, placements map[keyID]placement) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
-		var compared *fsm.State
-		for async.Tick(ctx, moveCheck) {
-			st := cluster.State()
-			if st != compared && hasMoved(st, placements) {
-				cancel()
-			}
-			compared = st
+		defer cancel()
+
+		st := cluster.State()
+		for !hasMoved(st, placements) && turns.AwaitChange(ctx, cluster, st) {
+			st = cluster.State()
 		}
 	}()
 	return ctx, cancel

@@ -19,8 +19,6 @@ const (
 	pollWait = time.Second
 	// fullEvery is the interval of an entry's full polls and watches, and of a leader's walks.
 	fullEvery = 5 * time.Second
-	// moveCheck is how often both ends of a watch compare its shards with their states.
-	moveCheck = 50 * time.Millisecond
 	// maxOutage is after how long without a successful full poll or watch an entry closes its connections.
 	maxOutage = 30 * time.Second
 	// maxMissed is after how many walks in a row a leader ends a listener that no poll has named. They outlast maxOutage.

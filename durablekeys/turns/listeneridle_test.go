@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
 // untilIdle is after how long all pollers without news share their leaders' watches.
@@ -71,6 +72,50 @@ func TestIdleListenersCostOneCallForEachLeader(t *testing.T) {
 			}
 			w.wantPromptDelivery(sockets, text)
 			pass(untilIdle)
+		}
+	})
+}
+
+// countedReads is a cluster that counts the reads of its state.
+type countedReads struct {
+	*storetest.Node
+	reads *atomic.Int64
+}
+
+func (c countedReads) State() *fsm.State {
+	c.reads.Add(1)
+	return c.Node.State()
+}
+
+func TestAWatchDoesNotPollAnUnchangedState(t *testing.T) {
+	withChat(t, func(t *testing.T, w *world, _ *chat) {
+		entry := countedReads{w.Nodes()["n1"], new(atomic.Int64)}
+		w.nodes["n1"].listeners = listeners.NewClient(entry, w.nodes["n1"].client)
+		w.openIdle("n1")
+
+		entry.reads.Store(0)
+		pass(10 * time.Second)
+		if got, most := entry.reads.Load(), int64(30); got > most {
+			t.Errorf("in 10 s, the entry has read its state %d times, want at most %d", got, most)
+		}
+	})
+}
+
+func TestListenersJoinIdleKeysWithoutWaitingForAWatch(t *testing.T) {
+	withChat(t, func(t *testing.T, w *world, _ *chat) {
+		first := w.openIdle("n1")
+
+		began, second := time.Now(), map[string]*socket{}
+		for key := range first {
+			second[key] = w.openAt("n1", key, `{}`)
+		}
+		if took := time.Since(began); took >= time.Second {
+			t.Errorf("the openings have taken %s of virtual time", took)
+		}
+
+		w.wantPromptDelivery(second, "1")
+		for _, s := range first {
+			s.want("", "1")
 		}
 	})
 }

@@ -6,16 +6,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/rpc"
 )
 
 // callTurn runs a turn, which waits in its key's queue, and then for its program.
 const callTurn = rpc.QueuedPrefix + "turn"
-
-// watchLeaderEvery is how often a slow call checks whether its node still leads. All such calls share one wakeup.
-const watchLeaderEvery = 50 * time.Millisecond
 
 // HandleTurns implements [turns.Backend].
 func (d durableKeys) HandleTurns(h rpc.Handler) { d.store.cfg.Cluster.Handle(callTurn, h) }
@@ -31,7 +28,9 @@ func (d durableKeys) CallLeader(ctx context.Context, group, key string, call []b
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch := time.AfterFunc(watchDropAfter, func() {
-		for entries.LeaderOf(c.State(), group, key) == node && async.Tick(ctx, watchLeaderEvery) {
+		st := c.State()
+		for entries.LeaderOf(st, group, key) == node && turns.AwaitChange(ctx, c, st) {
+			st = c.State()
 		}
 		cancel()
 	})
