@@ -309,6 +309,11 @@ func (c *Client) Cluster(ctx context.Context, opts ...Option) (*ClusterStatus, e
 	return c.get[ClusterStatus](ctx, path("cluster"), opts)
 }
 
+// NameCluster gives the cluster a name.
+func (c *Client) NameCluster(ctx context.Context, name ClusterName, opts ...Option) (*ClusterName, error) {
+	return c.exchange[ClusterName](ctx, http.MethodPut, path("cluster", "name"), name, opts)
+}
+
 // TransferLeadership hands leadership to another node.
 func (c *Client) TransferLeadership(ctx context.Context, to string, opts ...Option) (*Done, error) {
 	return c.exchange[Done](ctx, http.MethodPost, path("cluster", "transfer-leadership"), TransferRequest{To: to}, opts)

@@ -163,6 +163,8 @@ type Quorum struct {
 type ClusterStatus struct {
 	// ID is the random identifier assigned when the cluster was bootstrapped.
 	ID string `json:"id,omitempty"`
+	// Name is what people call the cluster, if it has been named.
+	Name string `json:"name,omitempty"`
 	// Leader is the leader's name; empty while there is none.
 	Leader string `json:"leader"`
 	// Term is the current Raft term.
@@ -184,6 +186,14 @@ type ClusterStatus struct {
 	Insecure []string `json:"insecure,omitempty"`
 	// Foreign lists the nodes of other clusters that the responding node is in contact with.
 	Foreign []ForeignPeer `json:"foreign,omitempty"`
+}
+
+// ClusterName is the body and the response of PUT /v1/cluster/name.
+type ClusterName struct {
+	// Name has lower-case letters, digits and dashes. It chooses the file paceline.NAME.yaml in the deploy of a folder.
+	Name string `json:"name"`
+	// Replace allows the request to change the name of a cluster that has one.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // ForeignPeer is a node of another cluster, or one with another cluster key. It is not authenticated.

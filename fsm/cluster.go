@@ -9,6 +9,8 @@ const clusterKey = "cluster"
 type ClusterInfo struct {
 	ID        string    `json:"id"`
 	CreatedAt time.Time `json:"createdAt"`
+	// Name is what people call the cluster, such as "production". A restore does not change it.
+	Name string `json:"name,omitempty"`
 	// FeatureLevel is the lowest level that every member has; a replicated
 	// command raises it, never a restart alone.
 	FeatureLevel int `json:"featureLevel"`
@@ -57,6 +59,42 @@ func (c InitCluster) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Invalid, "cluster", "", "has no id")
 	}
 	return tx.put(&tx.State.Clusters, &ClusterInfo{ID: c.ID, CreatedAt: tx.Meta.Time, FeatureLevel: 1}), nil
+}
+
+// NoClusterName stands for the lack of a name where one is expected, so no cluster can have it.
+const NoClusterName = "default"
+
+// ClusterName returns the name of the cluster, or "".
+func (s *State) ClusterName() string {
+	if c, exists := s.Clusters.Get(clusterKey); exists {
+		return c.Name
+	}
+	return ""
+}
+
+// NameCluster gives the cluster a name, from [LevelDefaults] on. The name chooses a folder's settings, so only Replace changes it later.
+type NameCluster struct {
+	To      string `json:"to"`
+	Replace bool   `json:"replace,omitempty"`
+}
+
+// Name implements [Command].
+func (NameCluster) Name() string { return "NameCluster" }
+
+// Apply implements [Command]; its value is the [*ClusterInfo].
+func (c NameCluster) Apply(tx *Tx) (any, error) {
+	have, err := tx.Clusters.Lookup(clusterKey)
+	switch {
+	case err != nil:
+		return nil, err
+	case !ValidName(c.To) || c.To == NoClusterName:
+		return nil, Errorf(Invalid, "cluster", "", "needs a name of lower-case letters, digits and dashes, other than %q", NoClusterName)
+	case have.Name == c.To:
+		return have, nil
+	case have.Name != "" && !c.Replace:
+		return nil, Errorf(Conflict, "cluster", "", "is already named %s", have.Name).WithHint("to change that, use `paceline cluster rename`")
+	}
+	return tx.edit(&tx.State.Clusters, have, func(row *ClusterInfo) { row.Name = c.To }), nil
 }
 
 // RecordLeader notes who leads, from [LevelTruth] on. Each leader writes it with

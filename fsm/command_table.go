@@ -12,6 +12,7 @@ import (
 var commands = append(commandsOfKinds(), []commandEntry{
 	entry[InitCluster](),
 	entry[RaiseLevel](),
+	entry[NameCluster]().audited(always),
 	entry[RecordLeader](),
 	entry[RecordClockOffset](),
 

@@ -23,6 +23,8 @@ func (h *Handlers) ClusterRoutes() []*api.Route {
 	return []*api.Route{
 		{ID: "get-cluster", Method: http.MethodGet, Path: "/v1/cluster", Tag: tag, Summary: "Get the leader, the members and the quorum's failure tolerance",
 			Access: api.Viewer, Early: true, Read: true, Answer: client.ClusterStatus{}, Handle: h.getCluster},
+		{ID: "name-cluster", Method: http.MethodPut, Path: "/v1/cluster/name", Tag: tag, Summary: "Set the cluster's name",
+			Access: api.Admin, Write: true, Body: client.ClusterName{}, Answer: client.ClusterName{}, Handle: nameCluster},
 		{ID: "transfer-leadership", Noted: true, Method: http.MethodPost, Path: "/v1/cluster/transfer-leadership", Tag: tag, Summary: "Transfer leadership to another node",
 			Access: api.Admin, Write: true, Timeout: limits.LeaveTimeout, Body: client.TransferRequest{}, BodyOptional: true,
 			Answer: client.Done{}, Handle: h.transferLeadership},
@@ -55,12 +57,24 @@ func (h *Handlers) ClusterStatus(c *api.Call) (*fsm.State, client.ClusterStatus,
 	}
 	st := h.deps.Status()
 	st.ID = cmp.Or(st.ID, s.ClusterID())
+	st.Name = s.ClusterName()
 	_, isSecured := s.NewestKey()
 	st.AcceptsSecretValues = isSecured && s.Level() >= fsm.LevelDefaults
 	if st.Members == nil {
 		st.Members = []client.Member{}
 	}
 	return s, st, nil
+}
+
+func nameCluster(c *api.Call) error {
+	var req client.ClusterName
+	if err := c.Body(&req, nil); err != nil {
+		return err
+	}
+	if _, err := c.Write(fsm.NameCluster{To: req.Name, Replace: req.Replace}); err != nil {
+		return err
+	}
+	return c.JSON(http.StatusOK, client.ClusterName{Name: req.Name})
 }
 
 func (h *Handlers) transferLeadership(c *api.Call) error {
