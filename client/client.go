@@ -58,6 +58,9 @@ type Config struct {
 	UserAgent string
 	// HTTP is the client to use; nil for one with sensible limits.
 	HTTP *http.Client
+	// Dial connects to an endpoint in place of TCP, as through a tunnel. The client then trusts only the CA that its token identifies.
+	// It has no effect with HTTP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Observe is told what the headers of each answer say; nil for nobody.
 	Observe func(Meta)
 }
@@ -100,6 +103,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	if c.http == nil {
 		dial := (&net.Dialer{Timeout: 2 * time.Second, KeepAlive: 15 * time.Second}).DialContext
+		if cfg.Dial != nil {
+			dial = cfg.Dial
+		}
 		t := &http.Transport{
 			DialContext:           dial,
 			MaxIdleConnsPerHost:   256,
@@ -108,7 +114,7 @@ func New(cfg Config) (*Client, error) {
 			TLSHandshakeTimeout:   5 * time.Second,
 		}
 		if mark != nil {
-			t.DialTLSContext = trust{mark, dial}.dialTLS
+			t.DialTLSContext = trust{mark: mark, dial: dial, isTunnel: cfg.Dial != nil}.dialTLS
 		}
 		// A redirect would take the token elsewhere.
 		c.http = &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -355,7 +361,7 @@ func unreachable(ctx context.Context, host string, err error) *Problem {
 	}
 	hint := "check that a node is running there, or specify other nodes with --endpoint or PACELINE_ENDPOINTS"
 	var unknown x509.UnknownAuthorityError
-	if errors.Is(err, errStranger) {
+	if errors.Is(err, ErrOtherCluster) {
 		hint = "this is a different cluster, or its access was reset after the token was created; log in again with a new token: paceline login https://" + host
 	} else if errors.As(err, &unknown) {
 		hint = "log in with a token issued by the cluster, which identifies its CA: paceline login https://" + host

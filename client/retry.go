@@ -55,7 +55,7 @@ func (f *failures) add(p *Problem) {
 	}
 
 	f.responded = f.responded || p.Status != 0
-	if errors.Is(p.cause, errStranger) {
+	if errors.Is(p.cause, ErrOtherCluster) {
 		f.foreign = p
 	}
 	if f.onlyForeign() {
@@ -94,7 +94,7 @@ func (p *Problem) mayApply() bool {
 	case fsm.UnknownOutcome, CodeTimeout:
 		return true
 	case CodeUnreachable:
-		unsent := errors.Is(p.cause, errStranger) || (errors.As(p.cause, &dial) && dial.Op == "dial")
+		unsent := errors.Is(p.cause, ErrOtherCluster) || (errors.As(p.cause, &dial) && dial.Op == "dial")
 		return !unsent
 	}
 	return false

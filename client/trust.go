@@ -17,6 +17,8 @@ import (
 type trust struct {
 	mark []byte
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// isTunnel is true if an endpoint's host only labels a tunnel, so that a public certificate for it proves nothing.
+	isTunnel bool
 }
 
 func (t trust) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -27,6 +29,9 @@ func (t trust) dialTLS(ctx context.Context, network, addr string) (net.Conn, err
 	raw, err := t.dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
+	}
+	if t.isTunnel {
+		host = "localhost"
 	}
 	cfg := &tls.Config{
 		MinVersion: tls.VersionTLS12, ServerName: host,
@@ -49,7 +54,8 @@ func isName(host string) bool {
 	return err != nil && host != "localhost"
 }
 
-var errStranger = errors.New("the server's certificate does not belong to the cluster that issued the token")
+// ErrOtherCluster is the cause of an error if an endpoint is not a node of the token's cluster.
+var ErrOtherCluster = errors.New("the server's certificate does not belong to the cluster that issued the token")
 
 // check takes a certificate that the authority has signed. For a host with a name, such as
 // a balancer's, it may also be one that everybody trusts.
@@ -61,7 +67,7 @@ func (t trust) check(s tls.ConnectionState, host string) error {
 		}
 	}
 	if !isName(host) {
-		return errStranger
+		return ErrOtherCluster
 	}
 	others := x509.NewCertPool()
 	for _, c := range s.PeerCertificates[1:] {

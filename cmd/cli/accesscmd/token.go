@@ -3,10 +3,7 @@ package accesscmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/units"
-	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func tokenView(out *output.Printer) output.View[fsm.Token] {
@@ -206,52 +202,4 @@ func printRemains(out *output.Printer, r *revocation) {
 	note(r.Crons, "crons written with this token remain", "; to remove one: paceline cron delete GROUP/NAME")
 	note(r.UnattributedCrons, "crons with no recorded author may also be its own", "; `paceline audit list` shows who wrote them")
 	note(r.Runs, "runs of this token and of its crons continue", "; to end one: paceline runs stop GROUP/ID")
-}
-
-// LoginCommand makes `paceline login`.
-func LoginCommand(env *command.Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "login URL", Short: "Log in to a cluster with a token",
-		Long: `Log in to a cluster from this machine. The command prompts for a token; create one by running
-"paceline token create" on a node. Later commands use this cluster unless --endpoint or PACELINE_ENDPOINTS is set.
-While "paceline dev" runs, a command that changes something needs one of them, except the deploy of a folder.
-You do not need to verify a certificate: the token identifies its cluster. If you log in to a node's
-IP address, later commands keep the list of nodes up to date, and fail over between them.`,
-		Example: command.Indent("paceline login https://10.0.0.1:7700\npaceline login https://10.0.0.1:7700 < token-file"),
-		Args:    command.Exactly(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			token, err := env.Cluster.Token()
-			if token == "" && err == nil {
-				token, err = env.In.AskSecret("token: ")
-				token = strings.TrimSpace(token)
-			}
-			if err != nil {
-				return err
-			}
-
-			saved, err := env.Cluster.LogIn(cmd.Context(), args[0], token)
-			if err != nil {
-				return err
-			}
-			return env.Out.Say("logged in to cluster %s (%s)", saved.Cluster, format.Count(len(saved.Endpoints), "endpoint"))
-		},
-	}
-}
-
-// LogoutCommand makes `paceline logout`.
-func LogoutCommand(env *command.Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "logout", Short: "Remove the token saved by `paceline login`",
-		Example: command.Indent("paceline logout"), Args: command.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			path, err := env.Cluster.LoginFile()
-			if err != nil {
-				return err
-			}
-			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-			return env.Out.Say("logged out; the token remains valid until it expires or you revoke it with `paceline token delete`")
-		},
-	}
 }

@@ -28,7 +28,7 @@ const StatusWaitLimit = "2s"
 func Command(env *command.Env) *cobra.Command {
 	snapshot := command.Noun("snapshot", "Save and restore the cluster state", snapshotSave(env), snapshotRestore(env))
 	return command.Noun("cluster", "Manage the cluster's leader, members and snapshots",
-		clusterStatus(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env), snapshot)
+		clusterStatus(env), clusterRename(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env), snapshot)
 }
 
 func memberView(leader string) output.View[client.Member] {

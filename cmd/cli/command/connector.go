@@ -1,7 +1,11 @@
 package command
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/logins"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
@@ -26,6 +31,7 @@ type Connector struct {
 	Endpoints []string
 	Timeout   time.Duration
 	token     string
+	cluster   clusterFlag
 	// RunningDevs returns the API addresses of the user's running `paceline dev` processes; nil for none.
 	RunningDevs func() []string
 
@@ -37,13 +43,17 @@ type Connector struct {
 	intent        Intent
 	deploysFolder bool
 
+	// connected is the login of the command's clients, with the token that they send. It is nil before the first, or without a login.
+	connected atomic.Pointer[logins.Login]
+
 	warned  atomic.Bool // the warning about a stale response was printed
 	reached atomic.Bool // a node has accepted a request
 	named   atomic.Bool // the first client was made, and its cluster named if necessary
 }
 
-// AddFlags adds --endpoint, --token and --timeout.
+// AddFlags adds --cluster, --endpoint, --token and --timeout.
 func (conn *Connector) AddFlags(f *pflag.FlagSet) {
+	f.Var(&conn.cluster, "cluster", "name of the cluster, if you are logged in to several [PACELINE_CLUSTER]")
 	f.StringSliceVarP(&conn.Endpoints, "endpoint", "e", nil, "node address, as host:port or URL (repeatable) [PACELINE_ENDPOINTS]")
 	f.StringVar(&conn.token, "token", "", "bearer token; prefer a token file [PACELINE_TOKEN, PACELINE_TOKEN_FILE]")
 	f.DurationVar(&conn.Timeout, "timeout", 0,
@@ -65,30 +75,110 @@ func (conn *Connector) ConnectWithin(timeout time.Duration) (*client.Client, err
 	if err := CheckFormat(conn.out); err != nil {
 		return nil, err
 	}
-	return conn.newClient(conn.Endpoints, timeout)
+
+	for _, endpoint := range conn.Endpoints {
+		if err := CheckEndpoint(endpoint); err != nil {
+			return nil, err
+		}
+	}
+
+	login, err := conn.Login()
+	if err != nil {
+		return nil, err
+	}
+	if login == nil {
+		return conn.connectToNodes(conn.namedEndpoints(), timeout)
+	}
+
+	token, err := conn.Token()
+	if err != nil {
+		return nil, err
+	}
+	login.Token = cmp.Or(token, login.Token)
+	if err := conn.confirmCluster(login.URLs(), login); err != nil {
+		return nil, err
+	}
+
+	conn.connected.Store(login)
+	return conn.connectLogin(context.Background(), login, timeout)
 }
 
-// ConnectTo connects to particular nodes, as if they were given with --endpoint.
+// ConnectLogin connects with a login that need not be saved. It ignores the flags and variables that choose a cluster or a token.
+func (conn *Connector) ConnectLogin(ctx context.Context, login *logins.Login) (*client.Client, error) {
+	return conn.connectLogin(ctx, login, conn.Timeout)
+}
+
+func (conn *Connector) connectLogin(ctx context.Context, login *logins.Login, timeout time.Duration) (*client.Client, error) {
+	if len(login.Machines) == 0 {
+		return conn.newClient(login, login.Endpoints, timeout)
+	}
+
+	isCompleting := conn.intent == 0
+	mayAsk := !isCompleting && output.IsTerminal(conn.out.Stderr)
+	urls, failures, err := login.Reach(ctx, cmp.Or(timeout, client.DefaultTimeout), mayAsk)
+	if err != nil {
+		return nil, err
+	}
+
+	if !isCompleting && len(failures) > 0 {
+		conn.out.Notef("note: using another machine, after %s", failures[0].Error())
+	}
+	return conn.newClient(login, urls, timeout)
+}
+
+// ConnectTo connects to particular nodes of the cluster that the command has connected to.
 func (conn *Connector) ConnectTo(endpoints ...string) (*client.Client, error) {
-	return conn.newClient(endpoints, conn.Timeout)
+	login := conn.connected.Load()
+	if login != nil && isWithin(endpoints, login.URLs()) {
+		return conn.newClient(login, endpoints, conn.Timeout)
+	}
+	if login != nil && len(login.Machines) > 0 {
+		return nil, errors.New("the login reaches nodes only through SSH")
+	}
+	return conn.connectToNodes(endpoints, conn.Timeout)
 }
 
-// newClient makes a client of the named nodes, or of those of the environment or the login.
-func (conn *Connector) newClient(named []string, timeout time.Duration) (*client.Client, error) {
-	endpoints, token, err := conn.target(named)
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New(client.Config{Endpoints: endpoints, Token: token, Timeout: timeout, UserAgent: conn.userAgent, Observe: conn.observe})
+// connectToNodes makes a client of named nodes, or without any of the node on this machine. It sends the token of the default
+// login only to that login's nodes, and never that of a named login: the private addresses of two clusters may be the same.
+func (conn *Connector) connectToNodes(endpoints []string, timeout time.Duration) (*client.Client, error) {
+	token, err := conn.Token()
 	if err != nil {
 		return nil, err
 	}
 
-	isOfLogin := len(endpoints) > 0 && len(named) == 0 && !conn.HasNamedEndpoints()
-	if err := conn.confirmCluster(c.Endpoints(), isOfLogin); err != nil {
+	saved, err := conn.Logins().Get(logins.Default)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if token == "" && saved != nil && isWithin(endpoints, saved.Endpoints) {
+		token = saved.Token
+	}
+
+	c, err := conn.newClient(&logins.Login{Token: token}, endpoints, timeout)
+	if err != nil {
+		return nil, err
+	}
+	if err := conn.confirmCluster(c.Endpoints(), nil); err != nil {
 		return nil, err
 	}
 	return c, nil
+}
+
+// isWithin reports whether each endpoint is among others, whatever its scheme.
+func isWithin(endpoints, others []string) bool {
+	isForeign := func(endpoint string) bool {
+		return !slices.ContainsFunc(others, func(other string) bool { return HostOf(other) == HostOf(endpoint) })
+	}
+	return !slices.ContainsFunc(endpoints, isForeign)
+}
+
+// newClient makes a client of some endpoints, with the token and the tunnels of a login.
+func (conn *Connector) newClient(login *logins.Login, endpoints []string, timeout time.Duration) (*client.Client, error) {
+	cfg := client.Config{Endpoints: endpoints, Token: login.Token, Timeout: timeout, UserAgent: conn.userAgent, Observe: conn.observe}
+	if len(login.Machines) > 0 {
+		cfg.Dial = login.Dial
+	}
+	return client.New(cfg)
 }
 
 // DescribeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
@@ -105,11 +195,6 @@ func DescribeCluster(urls []string, isOfLogin bool) string {
 		}
 	}
 	return ""
-}
-
-// HasNamedEndpoints reports whether the user has named nodes, with --endpoint or PACELINE_ENDPOINTS.
-func (conn *Connector) HasNamedEndpoints() bool {
-	return len(conn.Endpoints) > 0 || conn.getenv("PACELINE_ENDPOINTS") != ""
 }
 
 // SkipStaleWarning turns off the warning about old responses, for a command whose output reports their age itself.
@@ -172,41 +257,6 @@ func CheckEndpoint(endpoint string) error {
 	}
 	return exit.Usagef("-e is short for --endpoint, and %s=... is not a node address", match[1]).
 		WithHint(fmt.Sprintf("to set an environment variable, use --env %s=VALUE with deploy or template", match[1]))
-}
-
-// target returns the nodes to ask and the token to send. Flags and environment variables take precedence over the
-// saved login. Without any endpoint, the client uses the node on this machine.
-func (conn *Connector) target(named []string) (endpoints []string, token string, err error) {
-	for _, endpoint := range named {
-		if err := CheckEndpoint(endpoint); err != nil {
-			return nil, "", err
-		}
-	}
-
-	endpoints = named
-	if len(endpoints) == 0 {
-		endpoints = strings.FieldsFunc(conn.getenv("PACELINE_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
-	}
-	token, err = conn.Token()
-	if err != nil {
-		return nil, "", err
-	}
-	saved, err := conn.savedLogin()
-	if err != nil {
-		return nil, "", err
-	}
-
-	if len(endpoints) == 0 {
-		endpoints = saved.Endpoints
-	}
-	// The saved token is never sent to a node outside its login.
-	isForeign := func(endpoint string) bool {
-		return !slices.ContainsFunc(saved.Endpoints, func(e string) bool { return HostOf(e) == HostOf(endpoint) })
-	}
-	if token == "" && !slices.ContainsFunc(endpoints, isForeign) {
-		token = saved.Token
-	}
-	return endpoints, token, nil
 }
 
 // HostOf returns an endpoint without its scheme.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/logins"
 )
 
 // Intent is what a command does to its cluster. It decides whether the command names that cluster on standard error, and
@@ -30,31 +31,39 @@ func (conn *Connector) Intend(intent Intent) { conn.intent = intent }
 // DeployFolder makes the command name even a local cluster, and use the login while dev runs: dev runs a folder by itself.
 func (conn *Connector) DeployFolder() { conn.deploysFolder = true }
 
-// confirmCluster applies the command's [Intent] to the endpoints of a new client.
-func (conn *Connector) confirmCluster(urls []string, isOfLogin bool) error {
+// confirmCluster applies the command's [Intent] to the endpoints of a new client. login is nil unless it has chosen them.
+func (conn *Connector) confirmCluster(urls []string, login *logins.Login) error {
 	var devs []string
-	if isOfLogin && conn.intent != 0 && !conn.deploysFolder {
+	isImplicit := login != nil && conn.NamedCluster() == ""
+	if isImplicit && conn.intent != 0 && !conn.deploysFolder {
 		devs = conn.devsOtherThan(urls)
+	}
+
+	name, choice := DescribeCluster(urls, login != nil), "--endpoint "+urls[0]+"; or set PACELINE_ENDPOINTS to either"
+	if name != "" {
+		name = "the cluster at " + name
+	}
+	if login != nil && login.Name != logins.Default {
+		name, choice = "cluster "+login.Name, "--cluster "+login.Name
 	}
 
 	isChange := conn.intent == Changes || conn.intent == ChangesQuietly
 	if isChange && len(devs) > 0 {
 		return exit.Usagef("paceline dev is running and you are logged in to another cluster, so this command must name its cluster").
-			WithHint(fmt.Sprintf("for dev, add %s; for the cluster of your login, add --endpoint %s; or set PACELINE_ENDPOINTS to either", endpointFlags(devs), urls[0]))
+			WithHint(fmt.Sprintf("for dev, add %s; for the cluster of your login, add %s", endpointFlags(devs), choice))
 	}
 
 	if conn.named.Swap(true) {
 		return nil
 	}
 
-	name := DescribeCluster(urls, isOfLogin)
 	switch {
 	case len(devs) > 0:
-		conn.out.Notef("using the cluster at %s; for paceline dev, add %s", name, endpointFlags(devs))
+		conn.out.Notef("using %s; for paceline dev, add %s", name, endpointFlags(devs))
 	case name == "" && conn.deploysFolder:
 		conn.out.Notef("using the cluster at %s", urls[0])
 	case name != "" && (conn.intent == Changes || conn.intent == Inspects):
-		conn.out.Notef("using the cluster at %s", name)
+		conn.out.Notef("using %s", name)
 	}
 	return nil
 }

@@ -1,11 +1,9 @@
 package command
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io/fs"
 	"net/netip"
 	"net/url"
 	"os"
@@ -19,60 +17,90 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/logins"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/fileowner"
-	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
-// LoginFile returns the path of the file in which `paceline login` saves the endpoints and the token.
-func (conn *Connector) LoginFile() (string, error) { return LoginFile(conn.getenv) }
-
-// LoginFile is [Connector.LoginFile] for an environment.
+// LoginFile returns the path of the default login of an environment.
 func LoginFile(getenv func(string) string) (string, error) {
-	if path := getenv("PACELINE_LOGIN_FILE"); path != "" {
-		return path, nil
-	}
-	dir, err := os.UserConfigDir()
-	return filepath.Join(dir, "paceline", "login.json"), err
+	return logins.StoreOf(getenv).Path(logins.Default)
 }
 
-// savedLogin returns the saved login, which is empty if the user has not logged in.
-func (conn *Connector) savedLogin() (client.Credentials, error) {
-	path, err := conn.LoginFile()
-	if err != nil {
-		return client.Credentials{}, nil // there is no home directory
-	}
-	c, err := client.ReadCredentials(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
-	if err != nil {
-		return c, exit.Usagef("cannot read %s: %v; run `paceline logout` to remove it", path, err)
-	}
-	return c, nil
-}
-
-// LogIn checks a token at a node, and saves it with the endpoints of the node's cluster for later commands.
-func (conn *Connector) LogIn(ctx context.Context, endpoint, token string) (*client.Credentials, error) {
+// LogIn checks a token at a node, and saves it with the endpoints of the node's cluster. The login is the default one, unless the
+// user has named the cluster.
+func (conn *Connector) LogIn(ctx context.Context, endpoint, token string) (*logins.Login, error) {
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "https://" + endpoint
 	}
-	c, err := client.New(client.Config{Endpoints: []string{endpoint}, Token: token, Timeout: conn.Timeout, UserAgent: conn.userAgent})
+
+	login := &logins.Login{Name: cmp.Or(conn.NamedCluster(), logins.Default), Token: token}
+	st, err := conn.identify(ctx, login, []string{endpoint})
+	if err != nil {
+		return nil, err
+	}
+
+	login.Endpoints = endpointsOf(endpoint, st)
+	return login, conn.Logins().Save(login)
+}
+
+// LogInThrough checks a token through SSH, and saves it under the cluster's name. It tries each machine, so that ssh can ask about each
+// host key, but only one must respond.
+func (conn *Connector) LogInThrough(ctx context.Context, machines []logins.Machine, token string) (*logins.Login, error) {
+	login := &logins.Login{Name: conn.NamedCluster(), Token: token, Machines: machines}
+	if err := cmp.Or(login.CheckToken(), login.Check()); err != nil {
+		return nil, err
+	}
+
+	var urls []string
+	var failures []error
+	for _, m := range machines {
+		if err := login.Probe(ctx, m, output.IsTerminal(conn.out.Stderr)); err != nil {
+			failures = append(failures, err)
+		} else {
+			urls = append(urls, m.Endpoint())
+		}
+	}
+	if len(urls) == 0 {
+		return nil, logins.Unreachable(failures)
+	}
+	for _, failure := range failures {
+		conn.out.Notef("warning: %s", failure.Error())
+	}
+
+	if _, err := conn.identify(ctx, login, urls); err != nil {
+		return nil, err
+	}
+	return login, conn.Logins().Save(login)
+}
+
+// identify gives a new login the ID of its cluster, and the cluster's name if it has none. It refuses a name that is not the cluster's.
+func (conn *Connector) identify(ctx context.Context, login *logins.Login, urls []string) (*client.ClusterStatus, error) {
+	c, err := conn.newClient(login, urls, conn.Timeout)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 
-	st, err := c.Cluster(ctx)
+	st, err := c.Cluster(ctx) // a stale read lets the user log in to a cluster that has lost its quorum
 	if err != nil {
 		return nil, err
 	}
-	path, err := conn.LoginFile()
-	if err != nil {
-		return nil, err
+	login.Cluster = st.ID
+
+	isDefault := login.Name == logins.Default && len(login.Machines) == 0
+	switch {
+	case isDefault:
+		return st, nil
+	case st.Name == "":
+		return nil, exit.Usagef("this cluster has no name, which this login needs").WithHint("on one of its machines, run: paceline cluster rename NAME")
+	case login.Name != "" && login.Name != st.Name:
+		return nil, exit.Usagef("this cluster is named %s, not %s", st.Name, login.Name).WithHint("check the address, and --cluster or PACELINE_CLUSTER")
 	}
-	saved := client.Credentials{Endpoints: endpointsOf(endpoint, st), Token: token, Cluster: st.ID}
-	return &saved, writePrivate(path, saved)
+
+	login.Name = st.Name
+	return st, nil
 }
 
 // endpointsOf returns the endpoints to save for a login at base: base itself, and the cluster's other nodes. If base is not
@@ -91,22 +119,10 @@ func endpointsOf(base string, st *client.ClusterStatus) []string {
 	return list
 }
 
-// writePrivate writes a value as JSON to a file that only the user may read.
-func writePrivate(path string, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	if err := userfile.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	return exit.AsWriteFailure(userfile.Write(path, userfile.Login, append(b, '\n')))
-}
-
-// LoggedIn reports whether commands go to the cluster of `paceline login` when no node is named.
+// LoggedIn reports whether the user has a login, so that commands do not go to this machine when no node is named.
 func LoggedIn(getenv func(string) string) bool {
-	saved, err := (&Connector{getenv: getenv}).savedLogin()
-	return err == nil && len(saved.Endpoints) > 0
+	names, _ := logins.StoreOf(getenv).Names() // a command that connects reports the error
+	return len(names) > 0
 }
 
 const (
@@ -118,27 +134,25 @@ const (
 	maxLoginEndpoints = 64
 )
 
-// usedLogin returns the login, if both the endpoints and the token of this command come from it.
-func (conn *Connector) usedLogin() (login client.Credentials, used bool) {
+// usedLogin returns the login, if both the endpoints and the token of this command come from it; otherwise nil.
+func (conn *Connector) usedLogin() *logins.Login {
 	token, err := conn.Token()
-	if err != nil || token != "" || conn.HasNamedEndpoints() {
-		return login, false
+	if err != nil || token != "" {
+		return nil
 	}
-
-	login, err = conn.savedLogin()
-	return login, err == nil && len(login.Endpoints) > 0
+	return conn.connected.Load()
 }
 
 // refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification time records
 // the last attempt. Verbs of `paceline node` always refresh, because they may change the members. It changes only a login
 // that trusts nothing but the cluster's CA; see [IsPinned].
 func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
-	login, used := conn.usedLogin()
-	if !used || !conn.reached.Load() || !IsPinned(login) || !slices.Equal(c.Endpoints(), login.Endpoints) {
+	login := conn.usedLogin()
+	if login == nil || !conn.reached.Load() || !IsPinned(login.Credentials) || !slices.Equal(c.Endpoints(), login.Endpoints) {
 		return
 	}
 
-	path, modified, err := conn.statLogin()
+	path, modified, err := conn.statLogin(login.Name)
 	isRecent := conn.out.Now().Sub(modified).Abs() < refreshEvery
 	isAboutNodes := cmd.HasParent() && cmd.Parent().Name() == "node"
 	if err != nil || (isRecent && !isAboutNodes) {
@@ -151,8 +165,8 @@ func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *
 
 // statLogin returns the file of the login, behind any symbolic link, and its modification time. It refuses
 // the file of another user, as under sudo: after a refresh, that user could no longer read it.
-func (conn *Connector) statLogin() (path string, modified time.Time, err error) {
-	link, err := conn.LoginFile()
+func (conn *Connector) statLogin(name string) (path string, modified time.Time, err error) {
+	link, err := conn.Logins().Path(name)
 	if err != nil {
 		return "", modified, err
 	}
@@ -174,7 +188,7 @@ func (conn *Connector) statLogin() (path string, modified time.Time, err error) 
 }
 
 // saveEndpoints asks for the cluster's members, and writes the login to path if they have changed.
-func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, login client.Credentials, path string) {
+func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, login *logins.Login, path string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	st, err := c.Cluster(ctx, client.Once())
@@ -182,18 +196,18 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, logi
 		return
 	}
 
-	next := login
-	next.Endpoints = CurrentEndpoints(login, st)
+	next := *login
+	next.Endpoints = CurrentEndpoints(login.Credentials, st)
 	if slices.Equal(next.Endpoints, login.Endpoints) {
 		return
 	}
 
 	// The user may have logged out, or in to another cluster, during the request.
-	onDisk, err := conn.savedLogin()
+	onDisk, err := conn.Logins().Get(login.Name)
 	if err != nil || !reflect.DeepEqual(onDisk, login) {
 		return
 	}
-	_ = writePrivate(path, next) // a later command tries again
+	_ = next.SaveAt(path) // a later command tries again
 }
 
 // IsPinned reports whether a login trusts only the cluster's own CA. That needs a token which identifies the CA, and
@@ -255,8 +269,8 @@ func (conn *Connector) explainLogin(err error) error {
 		return err
 	}
 
-	if login, used := conn.usedLogin(); used {
-		p.Hint = fmt.Sprintf("create a new token with `paceline token create NAME` on a node, and log in again: paceline login %s", login.Endpoints[0])
+	if login := conn.usedLogin(); login != nil {
+		p.Hint = "create a new token with `paceline token create NAME` on a node, and log in again: " + login.Command()
 	}
 	return err
 }

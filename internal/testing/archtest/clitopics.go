@@ -7,7 +7,7 @@ import (
 )
 
 // cliCore lists the core packages of the CLI. Each may import only those before it.
-var cliCore = []string{"output", "exit", "command", "await", "spec", "logs", "follow", "upload", "build", "templateflags", "groupflags"}
+var cliCore = []string{"output", "exit", "ssh", "logins", "command", "await", "spec", "logs", "follow", "upload", "build", "templateflags", "groupflags"}
 
 // topicImports lists, for each topic of the CLI, the other topics whose verbs or output it uses.
 var topicImports = map[string][]string{
