@@ -93,7 +93,7 @@ func errSettingsFlag(f *pflag.Flag, settings string) error {
 func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *cobra.Command, dir string) error {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { delete(f.Annotations, exit.FieldsAnnotation) }) // so errors name fields, not flags
 
-	folder, err := filecmd.ReadFolder(env, dir)
+	folder, err := filecmd.ReadFolderFor(ctx, env, c, dir)
 	if err != nil {
 		return err
 	}

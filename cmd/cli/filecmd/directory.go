@@ -27,10 +27,10 @@ var fleetExtensions = []string{".json", ".yaml", ".yml"}
 
 // fileList is what a path given with -f stands for.
 type fileList struct {
-	files, skipped, subdirectories []string
+	files, overlays, skipped, subdirectories []string
 }
 
-// listFiles divides a directory's entries into fleet files, skipped files and subdirectories. Any other path is one fleet file,
+// listFiles divides a directory's entries into fleet files, overlays, skipped files and subdirectories. Any other path is one fleet file,
 // whatever its name.
 func listFiles(path string) (fileList, error) {
 	if path == "-" || !isDirectory(path) {
@@ -54,6 +54,8 @@ func listFiles(path string) (fileList, error) {
 			l.subdirectories = append(l.subdirectories, file)
 		case isHidden, isLeftover(name, names), !slices.Contains(fleetExtensions, strings.ToLower(filepath.Ext(name))):
 			l.skipped = append(l.skipped, file)
+		case isOverlay(file):
+			l.overlays = append(l.overlays, file)
 		default:
 			l.files = append(l.files, file)
 		}

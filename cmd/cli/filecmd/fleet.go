@@ -76,25 +76,31 @@ func (f *fleet) add(file string, from *spec.Origin, source string) error {
 
 // ReadItems reads the resources in files and directories, sorted so that each comes after those that it needs.
 func ReadItems(env *command.Env, paths []string) ([]Item, error) {
-	f, err := readFleet(env, paths)
+	f, err := readFleet(env, paths, nil)
 	if err != nil {
 		return nil, err
 	}
 	return f.items, nil
 }
 
-// readFleet reads the resources in files and directories, resolves extends, and sorts the resources by kind.
-func readFleet(env *command.Env, paths []string) (*fleet, error) {
+// readFleet reads the resources in files and directories, adds a cluster's overlays, resolves extends, and sorts the resources by kind.
+func readFleet(env *command.Env, paths []string, cluster namer) (*fleet, error) {
 	f := &fleet{sources: map[string]string{}}
 	defer noteSubdirectories(env.Out, f, paths) // also with an error, which a skipped directory may explain
 
+	var files []string
 	for _, path := range paths {
+		if err := checkNotOverlay(path, cluster); err != nil {
+			return nil, err
+		}
+
 		l, err := listFiles(path)
 		if err != nil {
 			return nil, err
 		}
 		noteSkipped(env.Out, l)
-		f.skipped = append(f.skipped, l.skipped...)
+		files = append(files, l.files...)
+		f.skipped = slices.Concat(f.skipped, l.skipped, l.overlays)
 		f.subdirectories = append(f.subdirectories, l.subdirectories...)
 
 		for _, file := range l.files {
@@ -102,6 +108,9 @@ func readFleet(env *command.Env, paths []string) (*fleet, error) {
 				return nil, err
 			}
 		}
+	}
+	if err := f.addOverlays(env, files, cluster); err != nil {
+		return nil, err
 	}
 	if len(f.items) == 0 {
 		return nil, exit.Usagef("no resources found in %s", strings.Join(paths, ", "))
@@ -273,7 +282,12 @@ func (i *Item) inherit(base *Item) {
 	delete(i.Fields, fleetfile.ExtendsField)
 	client.DropCheckFields(inherited, i.Fields)
 	i.Fields = client.MergePatch(inherited, i.Fields)
-	i.Origin.Base = base.Origin
+
+	own := i.Origin
+	if own.Base != nil { // it is an overlay's, and has the template's own document as its base
+		own = own.Base
+	}
+	own.Base = base.Origin
 }
 
 // sizeOf counts the values and the bytes of text in a description.

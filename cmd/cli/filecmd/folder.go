@@ -39,10 +39,17 @@ func HasSettings(dir string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// ReadFolder reads the settings in a directory. It runs nothing.
-func ReadFolder(env *command.Env, dir string) (*Folder, error) {
+// ReadFolder reads the settings in a directory without any overlay, so they are not for a deploy. It runs nothing.
+func ReadFolder(env *command.Env, dir string) (*Folder, error) { return readFolder(env, dir, nil) }
+
+// ReadFolderFor reads the settings in a directory, with the overlay of a cluster. It runs nothing.
+func ReadFolderFor(ctx context.Context, env *command.Env, c *client.Client, dir string) (*Folder, error) {
+	return readFolder(env, dir, namerOf(ctx, env, c))
+}
+
+func readFolder(env *command.Env, dir string, cluster namer) (*Folder, error) {
 	settings := filepath.Join(dir, SettingsFile)
-	read, err := readFleet(env, []string{settings})
+	read, err := readFleet(env, []string{settings}, cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -113,7 +113,7 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 		return req, exit.Usagef("--project-name, --env-file, --profile and --pull are for Compose files, and %s is none", f.files[0])
 	}
 
-	read, err := readFleet(env, f.files)
+	read, err := readFleet(env, f.files, namerOf(ctx, env, c))
 	if err == nil && req.Prune {
 		err = checkSkipped(read)
 	}

@@ -36,7 +36,7 @@ func documentType(kind string) reflect.Type {
 type Origin struct {
 	File   string // for people
 	Value  *yamlfile.Value
-	Base   *Origin // of the template that it extends
+	Base   *Origin // of the document that it patches, or of the template that it extends
 	Blanks fleetfile.Blanks
 	// Explanations are those of [yamlfile.Decoder].
 	Explanations map[string]string
