@@ -35,6 +35,11 @@ func (c *Config) HiddenPaths() []string {
 	}
 
 	paths := regularFiles(files...)
+	logins := filepath.Join(dir, "paceline", "logins")
+	if _, missing := os.Stat(logins); err == nil && missing == nil {
+		paths = append(paths, logins)
+	}
+
 	for _, part := range []string{
 		"admin.json", "artifacts", "audit", "buffers", "containers", "history", "instances", "keys", "launch-secrets",
 		"raft", "raft/snapshots", "raft/wal", "store", "unpacked", "volumes",
