@@ -67,7 +67,7 @@ var access = map[string]httpapi.Access{
 	"list-audit": httpapi.Admin, "verify-audit": httpapi.Admin,
 	"list-invitations": httpapi.Viewer, "create-invitation": httpapi.Admin, "delete-invitation": httpapi.Admin,
 	"save-backup": httpapi.Admin, "confirm-backup": httpapi.Admin, "restore-backup": httpapi.Admin, "drill-backup": httpapi.Admin, "skip-dump": httpapi.Admin, "export-keys": httpapi.Viewer, "import-keys": httpapi.Viewer,
-	"get-status": httpapi.Viewer, "get-cluster": httpapi.Viewer, "transfer-leadership": httpapi.Admin, "save-snapshot": httpapi.Admin, "restore-snapshot": httpapi.Admin,
+	"get-status": httpapi.Viewer, "get-cluster": httpapi.Viewer, "name-cluster": httpapi.Admin, "transfer-leadership": httpapi.Admin, "save-snapshot": httpapi.Admin, "restore-snapshot": httpapi.Admin,
 	"list-services": httpapi.Viewer, "get-service": httpapi.Viewer, "discover-prometheus": httpapi.Viewer,
 	"consul-health-service": httpapi.Viewer, "consul-catalog-service": httpapi.Viewer, "consul-catalog-services": httpapi.Viewer, "consul-agent-self": httpapi.Viewer,
 	"consul-status-leader": httpapi.Viewer, "consul-status-peers": httpapi.Viewer, "consul-catalog-datacenters": httpapi.Viewer,

@@ -150,6 +150,7 @@ var Examples = map[string]Example{
 	"create-invitation":   {Body: `{"uses": 2, "ttl": "1h"}`},
 	"drain-node":          {Body: `{"reason": "kernel upgrade"}`},
 	"undrain-node":        {Body: `{"reason": "upgrade finished"}`},
+	"name-cluster":        {Body: `{"name": "production"}`},
 	"transfer-leadership": {Body: `{"to": "n1"}`},
 	"put-pool":            {Body: `{"provider": "command", "max": 5, "resources": {"cpu": 4, "memoryMiB": 8192}}`},
 	"patch-pool":          {Body: `{"max": 8}`},
