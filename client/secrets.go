@@ -43,3 +43,14 @@ func (c *Client) CreateRecoveryKey(ctx context.Context, replace bool, opts ...Op
 	}
 	return c.exchange[RecoveryKey](ctx, http.MethodPost, path("cluster", "recovery-key"), nil, opts)
 }
+
+// PublicRecoveryKey is the half of a recovery key that encrypts.
+type PublicRecoveryKey struct {
+	// PublicKey is the X25519 public key that `paceline cluster create` derives from the recovery key.
+	PublicKey []byte `json:"publicKey"`
+}
+
+// SetRecoveryKey gives the cluster a recovery key that the caller has made and saved. It fails if the cluster has another one.
+func (c *Client) SetRecoveryKey(ctx context.Context, key PublicRecoveryKey, opts ...Option) error {
+	return c.act(ctx, http.MethodPut, path("cluster", "recovery-key"), key, opts)
+}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -172,6 +173,25 @@ func TestRecoverRefusesWhatIsNoNode(t *testing.T) {
 	if _, err := cluster.Recover(dir, cluster.RecoverOptions{Name: "n2"}); !errors.As(err, &e) || e.Kind != fsm.Conflict || e.Hint == "" {
 		t.Errorf("another node's directory: %v", err)
 	}
+}
+
+// TestSetRecoveryKey checks that a key of the caller is set once, and never replaces another.
+func TestSetRecoveryKey(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		node, key := running(t, 1, closed).nodes[0], peer.NewSecret().SealKey()
+		for _, step := range []struct {
+			key  []byte
+			want fsm.Kind
+		}{{nil, fsm.Invalid}, {make([]byte, len(key)), fsm.Invalid}, {key, ""}, {key, ""}, {peer.NewSecret().SealKey(), fsm.Conflict}} {
+			if err := node.SetRecoveryKey(within(t), step.key); fsm.KindOf(err) != step.want {
+				t.Errorf("%x: got %v, want %q", step.key, err, step.want)
+			}
+		}
+
+		if chain, _ := node.State().NewestKey(); !bytes.Equal(chain.Recovery, key) {
+			t.Errorf("the cluster has the key %x", chain.Recovery)
+		}
+	})
 }
 
 // TestRecoveryKey restores a snapshot in another cluster. Its secrets open with the recovery key

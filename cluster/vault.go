@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"time"
@@ -141,6 +142,21 @@ func (sc *secrets) NewRecoveryKey(ctx context.Context, replace bool) (string, er
 		return nil
 	})
 	return key.RecoveryText(), err
+}
+
+// SetRecoveryKey sets the public half of a recovery key that the caller has made. It never replaces another key.
+func (sc *secrets) SetRecoveryKey(ctx context.Context, public []byte) error {
+	if _, err := peer.SealTo(public, "", nil); err != nil {
+		return fsm.Errorf(fsm.Invalid, "", "", "publicKey is not the public half of a recovery key")
+	}
+
+	return sc.updateKeyChain(ctx, func(now *fsm.KeyChain, _ peer.Secret, cmd *fsm.UpdateKeyChain) error {
+		if len(now.Recovery) > 0 && !bytes.Equal(now.Recovery, public) {
+			return fsm.Errorf(fsm.Conflict, "", "", "the cluster already has another recovery key")
+		}
+		cmd.Recovery = public
+		return nil
+	})
 }
 
 // updateKeyChain changes the row of the cluster key without changing that key. change is called

@@ -92,7 +92,7 @@ var access = map[string]httpapi.Access{
 	"list-pools":    httpapi.Viewer, "get-pool": httpapi.Viewer, "put-pool": httpapi.Admin, "patch-pool": httpapi.Admin,
 	"delete-pool": httpapi.Admin, "undelete-pool": httpapi.Admin, "discard-pool-machine": httpapi.Admin,
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
-	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
+	"create-recovery-key": httpapi.Admin, "set-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
 	"list-volumes": httpapi.Viewer, "get-volume": httpapi.Viewer, "move-volume": httpapi.Operator, "cancel-volume-move": httpapi.Operator,
 	"delete-volume": httpapi.Admin, "abandon-volume": httpapi.Admin, "adopt-volume": httpapi.Admin, "revert-volumes": httpapi.Admin,

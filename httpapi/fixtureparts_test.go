@@ -114,6 +114,7 @@ func (signingInviter) ResetAccess(context.Context) error { return nil }
 type recoverableSecrets struct{ unsealed }
 
 func (recoverableSecrets) NewRecoveryKey(context.Context, bool) (string, error) { return "key", nil }
+func (recoverableSecrets) SetRecoveryKey(context.Context, []byte) error         { return nil }
 
 // bulkyKeys give each keyspace a shard to export.
 type bulkyKeys struct{ httpapitest.Keys }

@@ -22,6 +22,8 @@ type Secrets interface {
 	DigestSecret(ctx context.Context, name string, value []byte) (string, error)
 	// NewRecoveryKey returns a key that opens the secrets of later snapshots.
 	NewRecoveryKey(ctx context.Context, replace bool) (string, error)
+	// SetRecoveryKey sets the public half of such a key, unless the cluster has another.
+	SetRecoveryKey(ctx context.Context, public []byte) error
 }
 
 // Kind returns the API of secrets.
@@ -49,6 +51,8 @@ func (h *Handlers) secretRoutes() []*api.Route {
 		{ID: "create-recovery-key", Method: http.MethodPost, Path: "/v1/cluster/recovery-key", Tag: tag, Summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			Access: api.Admin, Write: true, Answer: client.RecoveryKey{}, Status: http.StatusCreated, Handle: h.withSecrets(h.createRecoveryKey),
 			Query: []api.Param{{Name: "replace", Kind: "boolean", Doc: "Replace an existing key; the old key then decrypts only earlier snapshots."}}},
+		{ID: "set-recovery-key", Method: http.MethodPut, Path: "/v1/cluster/recovery-key", Tag: tag, Summary: "Set the public half of a recovery key, unless the cluster has another key",
+			Access: api.Admin, Write: true, Body: client.PublicRecoveryKey{}, Status: http.StatusNoContent, Handle: h.withSecrets(h.setRecoveryKey)},
 	}
 }
 
@@ -58,6 +62,17 @@ func (h *Handlers) createRecoveryKey(c *api.Call) error {
 		return err
 	}
 	return c.JSON(http.StatusCreated, client.RecoveryKey{Key: key})
+}
+
+func (h *Handlers) setRecoveryKey(c *api.Call) error {
+	var key client.PublicRecoveryKey
+	if err := c.Body(&key, nil); err != nil {
+		return err
+	}
+	if err := h.deps.Secrets.SetRecoveryKey(c.Ctx, key.PublicKey); err != nil {
+		return err
+	}
+	return c.Empty(http.StatusNoContent)
 }
 
 // LostSecrets lists the secrets that this cluster cannot open.

@@ -38,7 +38,7 @@ export function request(op, draw) {
   const hasControls = Object.values(headers).some(value => /[^ -~]/.test(value)) // a link could bring them, and a terminal would obey them
   const invalid = leavesPath ? '# A name in the path cannot be "." or "..".' : hasControls && '# A header can have only printable ASCII characters.'
   const line = invalid || asCurl(r, apiOrigin(), op.role !== 'public' && signedIn()) + (isFile ? ' -o FILE' : '')
-  const hasCredential = op.path === '/v1/session' || op.operationId === 'create-recovery-key' // the page would lose its own session, or show the key
+  const hasCredential = op.path === '/v1/session' || op.path === '/v1/cluster/recovery-key' // the page would lose its own session, show the key, or set one that nobody has
   const needsCurl = isFile || r.file || hasCredential
   const subject = inPath.group ?? inPath.keyspace ?? inPath.template ?? param('group')
   const canTry = !needsCurl && !invalid && (op.role === 'public' || may(op.operationId, subject))
