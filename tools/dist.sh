@@ -52,7 +52,7 @@ for platform in "$@"; do
 	)
 
 	cp -R LICENSE README.md README.zh-CN.md CHANGELOG.md SECURITY.md docs deploy deploy/systemd "$work/completions" "$dir/"
-	rm -r "$dir/deploy/deb"
+	rm -r "$dir/deploy/deb" "$dir/deploy/systemd/systemd.go" "$dir/systemd/systemd.go"
 	chmod -R u=rwX,go=rX "$dir"
 	tar -C "$work" -czf "$DIST/$name.tar.gz" "$name"
 	echo "$DIST/$name.tar.gz"

@@ -2,6 +2,8 @@ package app
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -13,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/machines/probe"
 	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/privatenet"
 )
@@ -21,7 +24,7 @@ import (
 const unitUser = "paceline"
 
 func networkCommand() *cobra.Command {
-	return command.Noun("network", "Give machines a private network, with a firewall and WireGuard", networkSetup(), networkRemove(), networkUndo())
+	return command.Noun("network", "Give machines a private network, with a firewall and WireGuard", networkSetup(), networkRemove(), networkUndo(), networkProbe())
 }
 
 // setupFlags are the flags of `network setup`.
@@ -207,6 +210,31 @@ lose the firewall's protection.`,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "remove the tunnel although programs use it")
 	return cmd
+}
+
+// networkProbe is run by `paceline cluster create` on each machine.
+func networkProbe() *cobra.Command {
+	return &cobra.Command{
+		Use:     "probe",
+		Short:   "Test the ports between new machines, as a request on standard input describes",
+		Example: "  paceline network probe < request.json",
+		Hidden:  true,
+		Args:    command.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var request probe.Request
+			if err := json.NewDecoder(cmd.InOrStdin()).Decode(&request); err != nil {
+				return exit.Usagef("cannot read the request: %v", err)
+			}
+
+			ctx, cancel := context.WithTimeout(cmd.Context(), probe.Timeout)
+			defer cancel()
+			failed, err := probe.Run(ctx, "", request)
+			if err != nil {
+				return err
+			}
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(failed)
+		},
+	}
 }
 
 // printResult prints a result in the format of -o, or else its text.

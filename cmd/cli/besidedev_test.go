@@ -87,6 +87,9 @@ func TestNoCommandBesideDevChangesTheClusterOfTheLogin(t *testing.T) {
 		if slices.Contains([]string{"login", "logout", "health", "top"}, path) { // they do not use the login's nodes, or outlast errors
 			continue
 		}
+		if path == "cluster create" { // it has no cluster yet, and would run ssh
+			continue
+		}
 
 		var notes, requests string
 		var isRefused bool

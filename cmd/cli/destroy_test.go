@@ -83,6 +83,9 @@ func TestCommandsThatChangeDataNameTheirCluster(t *testing.T) {
 		if path == "login" || path == "ui" || path == "top" { // they take an address, open a browser, and outlast errors
 			continue
 		}
+		if path == "cluster create" { // it has no cluster yet, and would run ssh
+			continue
+		}
 
 		hasRead.Store(false)
 		hasWritten.Store(false)

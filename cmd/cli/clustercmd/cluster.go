@@ -27,8 +27,9 @@ const StatusWaitLimit = "2s"
 // Command makes `paceline cluster`.
 func Command(env *command.Env) *cobra.Command {
 	snapshot := command.Noun("snapshot", "Save and restore the cluster state", snapshotSave(env), snapshotRestore(env))
-	return command.Noun("cluster", "Manage the cluster's leader, members and snapshots",
-		clusterStatus(env), clusterRename(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env), snapshot)
+	return command.Noun("cluster", "Create and upgrade a cluster, and manage its machines, leader and snapshots",
+		clusterStatus(env), clusterCreate(env), clusterAdd(env), clusterRemove(env), clusterUpgrade(env),
+		clusterRename(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env), snapshot)
 }
 
 func memberView(leader string) output.View[client.Member] {

@@ -31,6 +31,11 @@ func (conn *Connector) Intend(intent Intent) { conn.intent = intent }
 // DeployFolder makes the command name even a local cluster, and use the login while dev runs: dev runs a folder by itself.
 func (conn *Connector) DeployFolder() { conn.deploysFolder = true }
 
+// ConfirmLogin applies the command's [Intent] to a login that the command uses before it connects.
+func (conn *Connector) ConfirmLogin(login *logins.Login) error {
+	return conn.confirmCluster(login.URLs(), login)
+}
+
 // confirmCluster applies the command's [Intent] to the endpoints of a new client. login is nil unless it has chosen them.
 func (conn *Connector) confirmCluster(urls []string, login *logins.Login) error {
 	var devs []string

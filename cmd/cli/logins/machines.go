@@ -33,6 +33,8 @@ type Machine struct {
 	SSH ssh.Target `json:"ssh"`
 	// Node is the name of its node, if that is known.
 	Node string `json:"node,omitempty"`
+	// Address is the one at which the other machines reach it, if that is known.
+	Address netip.Addr `json:"address,omitzero"`
 	// API is the IP address and port of the node's API as the machine sees it; "" for that of [client.DefaultEndpoint].
 	API string `json:"api,omitempty"`
 }
