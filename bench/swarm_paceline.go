@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
 )
 
-// pacelineOnHosts is a secured cluster of three voters, formed as docs/three-machines.md says.
+// pacelineOnHosts is a secured cluster of three voters, formed by hand as docs/install.md says.
 type pacelineOnHosts struct {
 	hosts         *nshost.Hosts
 	size, version int

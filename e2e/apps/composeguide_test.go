@@ -27,16 +27,29 @@ import (
 
 const (
 	guidePage = "../../docs/three-machines.md"
-	// guideCommands is what the page promises, for all machines together.
-	guideCommands = 17
+	// guideCommands is what the page promises.
+	guideCommands = 7
+
+	// nodeScript starts a node as `cluster create` does, which these machines cannot run because they lack sshd.
+	// Its arguments are the machine's address, and further lines of settings.
+	nodeScript = `sudo install -D -m 644 /usr/share/paceline/root.conf /etc/systemd/system/paceline.service.d/root.conf
+sudo tee /etc/paceline/paceline.env <<END
+PACELINE_ADVERTISE=%s
+PACELINE_DOCKER=true
+PACELINE_TRUST_DEPLOYERS=true
+PACELINE_HTTP_ADDR=:80
+PACELINE_HTTPS_ADDR=:443
+%sEND
+sudo systemctl enable --now paceline
+`
 )
 
-// guide executes the blocks of the manual's page for new users. Only the addresses of the CA and of S3, and the
-// directory of root.conf, are replaced.
+// guide executes the blocks of the manual's page for new users. Only `cluster create` and the addresses of the CA and of S3
+// are replaced, and sudo stands in for the login.
 type guide struct {
 	hosts *hosts
 	// These are its blocks, in their order.
-	first, others, setUp                   string
+	create, setUp                          string
 	newCart, settings, deployCart, session string
 	file, variables, apply                 string
 
@@ -66,7 +79,7 @@ func readGuide(t *testing.T, h *hosts) *guide {
 	must(t, err)
 
 	g := &guide{hosts: h}
-	fields := []*string{&g.first, &g.others, &g.setUp, &g.newCart, &g.settings, &g.deployCart, &g.session, &g.file, &g.variables, &g.apply}
+	fields := []*string{&g.create, &g.setUp, &g.newCart, &g.settings, &g.deployCart, &g.session, &g.file, &g.variables, &g.apply}
 	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != len(fields) {
 		t.Fatalf("%s has %d blocks, want %d", guidePage, len(blocks), len(fields))
@@ -75,10 +88,14 @@ func readGuide(t *testing.T, h *hosts) *guide {
 		*fields[k] = block[1]
 	}
 
-	scripts := g.first + g.others + g.others + g.setUp + g.newCart + g.deployCart + g.apply
+	scripts := g.create + g.setUp + g.newCart + g.deployCart + g.apply
 	typed := regexp.MustCompile(`(?s)<<END\n.*?\nEND|\\\n`).ReplaceAllString(scripts, "")
 	if commands := strings.Count(typed, "\n"); commands != guideCommands || strings.ContainsAny(typed, ";&|") {
 		t.Errorf("%s has %d lines of commands, want %d simple ones", guidePage, commands, guideCommands)
+	}
+
+	for _, script := range []*string{&g.setUp, &g.deployCart, &g.apply} {
+		*script = regexp.MustCompile(`(?m)^paceline `).ReplaceAllLiteralString(*script, "sudo paceline ")
 	}
 	return g
 }
@@ -113,18 +130,19 @@ func (g *guide) formCluster(t *testing.T) {
 	g.startNodes(t, func(script string) string {
 		return dropIn.ReplaceAllLiteralString(script, "sudo usermod -aG docker paceline")
 	})
-	g.hosts.workstation().run(t, "sudo paceline cluster recovery-key recovery.key")
 }
 
-// startNodes runs the first two steps, after adapt has changed their scripts.
+// startNodes stands in for the first step. adapt changes the script of each node.
 func (g *guide) startNodes(t *testing.T, adapt func(script string) string) {
 	g.startServers(t)
 
-	invitation := regexp.MustCompile(`plj1-\S+`)
-	printed := invitation.FindString(g.hosts.workstation().run(t, adapt(g.first)))
+	first := g.hosts.workstation()
+	printed := first.run(t, adapt(fmt.Sprintf(nodeScript, first.ip, ""))+"sudo paceline node invite --uses 2")
+	invitation := regexp.MustCompile(`plj1-\S+`).FindString(printed)
 	for _, m := range g.hosts.all[1:] {
-		m.run(t, invitation.ReplaceAllLiteralString(strings.Replace(adapt(g.others), "10.0.0.2", m.ip, 1), printed))
+		m.run(t, adapt(fmt.Sprintf(nodeScript, m.ip, "PACELINE_JOIN="+invitation+"\n")))
 	}
+	first.run(t, "sudo paceline cluster recovery-key recovery.key")
 }
 
 // configure sets up certificates and backups.
