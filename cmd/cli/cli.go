@@ -177,6 +177,10 @@ func newRoot(env *command.Env) *cobra.Command {
 	global.StringVarP(&env.Out.Format, "output", "o", "table", "output format: table, wide, json, yaml, jsonl or name")
 	global.BoolVar(&env.Out.NoColor, "no-color", false, "disable colored output [NO_COLOR]")
 	command.CompleteWords(root, "output", output.Formats...)
+	_ = root.RegisterFlagCompletionFunc("cluster", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		names, _ := env.Cluster.Logins().Names() // completion prints no errors
+		return names, cobra.ShellCompDirectiveNoFileComp
+	})
 
 	wantsVersion := root.Flags().Bool("version", false, "print the version of this binary") // cobra's own flag would ignore -o
 	root.RunE = func(cmd *cobra.Command, args []string) error {

@@ -83,6 +83,9 @@ func clusterStatus(env *command.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if st.Name != "" {
+					_, _ = output.Printf(w, "name       %s\n", st.Name)
+				}
 				for _, m := range st.Members {
 					if m.Problem != "" {
 						_, _ = output.Printf(w, "unhealthy  %s %s\n", m.Name, m.Problem)
