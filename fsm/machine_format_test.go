@@ -275,6 +275,7 @@ func TestGoldenFiles(t *testing.T) {
 		fsm.RecordClockOffset{Offset: fsm.ClockOffset{MeasuredAt: start, Until: start.AddDate(0, 0, 1)}}))
 	log = withGoldenErasures(t, log)
 	log = withGoldenVolumeUse(t, log)
+	log = append(log, entryOf(t, uint64(len(log)+1), fsm.NameCluster{To: "golden", Replace: true}))
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)
