@@ -21,6 +21,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/sshtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // namedNode is the only node of a cluster. Its one template has the cluster's name, which shows where a command has gone.
@@ -151,6 +152,7 @@ func TestChoiceOfACluster(t *testing.T) {
 }
 
 func TestLoginThroughSSH(t *testing.T) {
+	tier.Require(t, tier.CI)
 	network := sshtest.NewNetwork(t)
 	node, other := newNamedNode(t, "production", "p"), newNamedNode(t, "production", "x")
 	api := node.Listener.Addr().String()

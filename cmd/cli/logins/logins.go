@@ -138,13 +138,7 @@ func (s Store) Get(name string) (*Login, error) {
 }
 
 func (l *Login) read(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-
-	text, err := textfile.Read(f, path, maxFile)
+	text, err := textfile.ReadFile(path, maxFile)
 	if err != nil {
 		return err
 	}
