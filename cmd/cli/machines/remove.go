@@ -58,6 +58,9 @@ func (o *Operator) checkRemoval(ctx context.Context, login *logins.Login, name s
 	r.rest.Machines = slices.Delete(slices.Clone(login.Machines), k, k+1)
 	r.members, r.absent = o.inspectMembers(ctx, login, r.rest.Machines)
 
+	var whyNot error
+	r.leaving, whyNot = o.inspectLeaving(ctx, login, r.entry)
+
 	// The API is reached through the machines that stay.
 	status, err := o.status(ctx, r.rest)
 	if err != nil {
@@ -67,22 +70,26 @@ func (o *Operator) checkRemoval(ctx context.Context, login *logins.Login, name s
 		return nil, err
 	}
 
-	m, err := o.inspect(ctx, r.entry.SSH)
-	if err == nil {
-		err = m.checkOwner(login.Name, login.Cluster)
-	}
-	if err == nil && (m.claim == nil || m.claim.Node != r.entry.Node) {
-		err = failure(fsm.Conflict, "%s does not run node %s", m.target, r.entry.Node)
-	}
-	if err == nil {
-		r.leaving = m
-	}
-
 	r.isAlive = isAlive(status, r.entry.Node)
-	if r.isAlive && err != nil {
-		return nil, withAdvice(err, "node %s counts as alive; if its machine has just failed, try again in a minute", r.entry.Node)
+	if r.isAlive && whyNot != nil {
+		return nil, withAdvice(whyNot, "node %s counts as alive; if its machine has just failed, try again in a minute", r.entry.Node)
 	}
 	return r, ctx.Err()
+}
+
+// inspectLeaving returns the machine of a login's entry, unless it cannot be reached or is not claimed for that entry's node.
+func (o *Operator) inspectLeaving(ctx context.Context, login *logins.Login, entry logins.Machine) (*machine, error) {
+	m, err := o.inspect(ctx, entry.SSH)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.checkOwner(login.Name, login.Cluster); err != nil {
+		return nil, err
+	}
+	if m.claim == nil || m.claim.Node != entry.Node {
+		return nil, failure(fsm.Conflict, "%s does not run node %s", m.target, entry.Node)
+	}
+	return m, nil
 }
 
 // findMachine returns the position in a login of the machine with a node's name, a target or a host.
