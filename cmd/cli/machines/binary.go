@@ -41,7 +41,8 @@ func (o *Operator) findBinary(platform string) (*binary, error) {
 
 	missing := failure(fsm.NotFound, "there is no Paceline binary for %s", platform).
 		WithHint("in Paceline's repository, run: make dist PLATFORMS=%s; then pass --binary with the path of the folder dist", platform)
-	if entries, err := os.ReadDir(file); err == nil || o.Binary == "" {
+	isDefaultFolder := o.Binary == "" && file != o.Executable
+	if entries, err := os.ReadDir(file); err == nil || isDefaultFolder {
 		var archives []string
 		for _, entry := range entries {
 			if isMatch, _ := path.Match("paceline_"+version+"_"+strings.Replace(platform, "/", "_", 1)+".tar.gz", entry.Name()); isMatch {
