@@ -91,6 +91,8 @@ A machine that already is a member is only added to your login.`
 	return cmd
 }
 
+const dnsAdvice = "Make sure that no DNS record names its address, because the next owner of that address would get your traffic."
+
 func clusterRemove(env *command.Env) *cobra.Command {
 	cmd := sshVerb(env, "remove MACHINE", "Remove a running or lost machine from the cluster over SSH", "paceline cluster remove root@203.0.113.1",
 		command.Exactly(1), func(ctx context.Context, _ *cobra.Command, o *machines.Operator, args []string) (*machines.Result, string, error) {
@@ -100,7 +102,7 @@ func clusterRemove(env *command.Env) *cobra.Command {
 			}
 
 			rest, err := o.Remove(ctx, login, args[0])
-			return rest, fmt.Sprintf("%s was removed from cluster %s\n", args[0], login.Name), err
+			return rest, fmt.Sprintf("%s was removed from cluster %s\n%s\n", args[0], login.Name, dnsAdvice), err
 		})
 	cmd.Long = `Remove a machine, named by its target or its node. First remove its address from your DNS records.
 

@@ -115,8 +115,9 @@ func (m *machine) checkNetwork(known []netip.Addr) error {
 	for _, other := range m.network.Machines {
 		address := other.Range.Addr()
 		if other.Range.IsSingleIP() && !slices.Contains(known, address) {
-			return failure(fsm.Conflict, "the private network of %s has the machine %s, which is not named here", m.target, address).
-				WithHint("if that is a machine of the cluster, name it too; otherwise run on %s: sudo paceline network remove %s", m.target, address)
+			return failure(fsm.Conflict, "the private network of %s has the machine %s, which this computer does not know", m.target, address).
+				WithHint("name it in paceline cluster add or create; if it is gone, remove its node with paceline node remove, "+
+					"and run on each machine: sudo paceline network remove %s", address)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package machines
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -109,12 +110,7 @@ func (o *Operator) check(ctx context.Context, p *plan) error {
 
 // checkLogin adds the login's other machines to the plan, and for `add` the cluster's status.
 func (o *Operator) checkLogin(ctx context.Context, p *plan) (err error) {
-	isNamed := func(entry logins.Machine) bool {
-		return slices.ContainsFunc(p.named, func(m *machine) bool {
-			return m.target == entry.SSH || (m.claim != nil && m.claim.Node == entry.Node && m.claim.Address == entry.Address)
-		})
-	}
-
+	isNamed := func(entry logins.Machine) bool { return slices.Contains(p.Targets, entry.SSH) }
 	members, absent := o.inspectMembers(ctx, p.login, slices.DeleteFunc(slices.Clone(p.login.Machines), isNamed))
 	p.all, p.absent = slices.Concat(members, p.named), absent
 	if !p.isCreate {
@@ -211,7 +207,7 @@ func (o *Operator) found(ctx context.Context, p *plan) error {
 	for _, m := range members {
 		isFounding := p.login == nil && len(members) == 1 && m.settings.get("join") == ""
 		if isFounding || (!m.isRunning && slices.Contains(p.named, m)) {
-			if err := m.start(ctx, m.settings.with("join", joinList(privateAddresses(p.all)))); err != nil {
+			if err := m.start(ctx, m.settings.with("join", m.joinList())); err != nil {
 				return err
 			}
 		}
@@ -225,7 +221,7 @@ func (m *machine) start(ctx context.Context, s settings) error {
 	return m.run(ctx, "start", s.String())
 }
 
-// logIn makes and saves the login if there is none, and gives the cluster its name.
+// logIn makes sure that this computer has a login with the role admin, and that the cluster has a name.
 func (o *Operator) logIn(ctx context.Context, p *plan) error {
 	if !p.isCreate {
 		return nil
@@ -235,28 +231,38 @@ func (o *Operator) logIn(ctx context.Context, p *plan) error {
 	if err := member.awaitReady(ctx); err != nil {
 		return err
 	}
-	if p.login == nil {
-		o.notef("saving the login %s", p.name)
-		output, err := member.shell.Run(ctx, nil, "token", "login-"+strings.ToLower(rand.Text()[:8]))
-		if err != nil {
-			return err
-		}
 
-		var made client.NewToken
-		if json.Unmarshal([]byte(output), &made) != nil || made.Token == "" {
-			return failure(fsm.Internal, "%s has returned no token", member.target)
-		}
-		p.login = &logins.Login{Name: p.name, Credentials: client.Credentials{Token: made.Token, Cluster: p.clusterID}, Machines: p.loginMachines()}
-		if err := o.Logins.Save(p.login); err != nil {
-			return err
-		}
+	// A login that does not work may have a revoked or a weaker token.
+	if p.login != nil && o.nameCluster(ctx, p) == nil {
+		return nil
 	}
+	o.disconnect()
 
-	status, err := o.status(ctx, p.login)
-	if err != nil || status.Name != "" {
+	o.notef("saving the login %s", p.name)
+	output, err := member.shell.Run(ctx, nil, "token", "login-"+strings.ToLower(rand.Text()[:8]))
+	if err != nil {
 		return err
 	}
-	_, err = o.api.NameCluster(ctx, client.ClusterName{Name: p.name})
+	var made client.NewToken
+	if json.Unmarshal([]byte(output), &made) != nil || made.Token == "" {
+		return failure(fsm.Internal, "%s has returned no token", member.target)
+	}
+
+	p.login = &logins.Login{Name: p.name, Credentials: client.Credentials{Token: made.Token, Cluster: p.clusterID}, Machines: p.loginMachines()}
+	if err := o.Logins.Save(p.login); err != nil {
+		return err
+	}
+	return o.nameCluster(ctx, p)
+}
+
+// nameCluster stores the cluster's name, which needs the role admin. A cluster that was renamed keeps its name.
+func (o *Operator) nameCluster(ctx context.Context, p *plan) error {
+	status, err := o.status(ctx, p.login)
+	if err != nil {
+		return err
+	}
+
+	_, err = o.api.NameCluster(ctx, client.ClusterName{Name: cmp.Or(status.Name, p.name)})
 	return err
 }
 
@@ -269,8 +275,7 @@ func (o *Operator) join(ctx context.Context, p *plan) error {
 			return err
 		}
 
-		others := privateAddresses(filter(p.all, func(other *machine) bool { return other != m }))
-		if err := m.start(ctx, p.settings.with("name", m.node).with("join", invitation.Join+","+joinList(others))); err != nil {
+		if err := m.start(ctx, p.settings.with("name", m.node).with("join", invitation.Join+","+m.joinList())); err != nil {
 			return err
 		}
 		if err := m.awaitReady(ctx); err != nil {
@@ -280,11 +285,11 @@ func (o *Operator) join(ctx context.Context, p *plan) error {
 	return updateJoinLists(ctx, p.all)
 }
 
-// updateJoinLists gives each machine the addresses of all. Its node reads them at its next restart.
+// updateJoinLists gives each machine the addresses of its private network. Its node reads them at its next restart.
 func updateJoinLists(ctx context.Context, all []*machine) error {
-	list := joinList(privateAddresses(all))
 	return onEach(all, func(m *machine) error {
-		if m.settings.get("join") == list {
+		list := m.joinList()
+		if list == "" || m.settings.get("join") == list {
 			return nil
 		}
 		return m.run(ctx, "settings", m.settings.with("join", list).String())

@@ -81,9 +81,7 @@ func (o *Operator) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 
-	if o.api != nil {
-		o.api.Close()
-	}
+	o.disconnect()
 	_ = onEach(o.opened, func(m *machine) error {
 		defer m.shell.Close()
 		if m.stagedSum == "" {
@@ -91,6 +89,14 @@ func (o *Operator) Close(ctx context.Context) {
 		}
 		return m.run(ctx, "unstage")
 	})
+}
+
+// disconnect closes the connection to the API, if there is one.
+func (o *Operator) disconnect() {
+	if o.api != nil {
+		o.api.Close()
+	}
+	o.api = nil
 }
 
 func (o *Operator) notef(format string, args ...any) {

@@ -250,6 +250,9 @@ func TestRefusals(t *testing.T) {
 		{"add without a live member", func(w *world) { w.hosts[c].sshError = "refused" }, func(w *world) error { return w.add("v1", d) }, "refused"},
 		{"add with an old login", forgetLast, func(w *world) error { return w.add("v1", d) }, "has the machine " + c},
 		{"add beside the tunnel's subnet", func(w *world) { w.hosts[d].routes = `[{"dst":"10.0.0.0/8"}]` }, func(w *world) error { return w.add("v1", d) }, "overlaps"},
+		{"add a copy of a lost machine", func(w *world) { w.hosts["copy"] = new(*w.hosts[c]); w.hosts["copy"].Running = ""; lose(w, c) }, func(w *world) error { return w.add("v1", "copy") }, "knows on another machine"},
+		{"remove with an old login", forgetLast, func(w *world) error { return w.remove(a) }, "has the machine " + c},
+		{"upgrade to an older version", func(w *world) { must(w.t, w.upgrade("0.10.0", machines.UpgradeRequest{})) }, func(w *world) error { return w.upgrade("0.10.0-dev.7.gabc", machines.UpgradeRequest{}) }, "has the older version"},
 		{"remove an unknown machine", nil, func(w *world) error { return w.remove(d) }, "has no machine"},
 		{"remove a live node without ssh", func(w *world) { w.hosts[a].sshError = "refused" }, func(w *world) error { return w.remove(a) }, "counts as alive"},
 		{"remove through a wrong target", func(w *world) { w.hosts["old"], w.hosts[a] = w.hosts[a], w.hosts[b] }, func(w *world) error { return w.remove(a) }, "does not run node debian"},
@@ -282,6 +285,9 @@ func TestStories(t *testing.T) {
 		w.hosts[a].Running, w.hosts[a].sshError = "", "timed out"
 
 		must(t, w.add("v1", d))
+		if join := w.hosts[d].setting("JOIN"); strings.Count(join, ",") != 3 {
+			t.Errorf("the join list %s lacks the machine that is down", join)
+		}
 		must(t, w.remove("debian"))
 		w.wantCluster("v1", b, c, d)
 	})
@@ -293,13 +299,21 @@ func TestStories(t *testing.T) {
 		wantError(t, w.add("v1", a), "has the data of a node")
 	})
 
-	story(t, "a founder without data joins", func(t *testing.T, w *world) {
+	story(t, "a founder without data is removed and joins again", func(t *testing.T, w *world) {
 		must(t, w.create("production", a, b, c))
 		w.hosts[a].HasData, w.hosts[a].ClusterID, w.hosts[a].Running = false, "", ""
-		w.clusters[0].Nodes = w.clusters[0].Nodes[1:]
+		wantError(t, w.create("production", a, b, c), "has been node debian, but lacks its data", "nothing was changed")
 
-		must(t, w.create("production", a, b, c))
+		must(t, w.remove(a))
+		must(t, w.add("v1", a))
 		w.wantCluster("v1", a, b, c)
+	})
+
+	story(t, "create replaces a revoked token", func(t *testing.T, w *world) {
+		must(t, w.create("production", a))
+		w.clusters[0].Tokens = nil
+		must(t, w.create("production", a))
+		must(t, w.add("v1", b))
 	})
 
 	story(t, "a second computer gets a login, and keeps the recovery key", func(t *testing.T, w *world) {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pacelinehq/paceline/cmd/cli/machines/probe"
 	"github.com/pacelinehq/paceline/cmd/node/privatenet"
@@ -162,14 +163,21 @@ func (f *facts) keyOf(address netip.Addr) string {
 	return entry.PublicKey
 }
 
-// privateAddresses returns those of the machines that have a private network, sorted.
-func privateAddresses(all []*machine) (addresses []netip.Addr) {
-	for _, m := range all {
-		if m.network != nil {
-			addresses = append(addresses, m.network.PrivateAddress())
+// joinList returns the value of --join that names all machines of a machine's private network, or "" if it has none.
+func (f *facts) joinList() string {
+	if f.network == nil {
+		return ""
+	}
+
+	var list []string
+	for _, entry := range f.network.Machines {
+		theirs := *f.network
+		theirs.Address = entry.Range.Addr()
+		if private := theirs.PrivateAddress(); private.IsValid() && entry.Range.IsSingleIP() {
+			list = append(list, netip.AddrPortFrom(private, peerPort).String())
 		}
 	}
-	return sorted(addresses)
+	return strings.Join(list, ",")
 }
 
 // runProbes has all machines connect to some ports of the listeners, at the same time.

@@ -2,10 +2,12 @@ package machines
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/cmd/cli/logins"
 	"github.com/pacelinehq/paceline/cmd/cli/ssh"
 	"github.com/pacelinehq/paceline/cmd/node/privatenet"
@@ -91,7 +93,7 @@ func (p *plan) checkMachines() error {
 	}
 
 	for _, m := range p.all {
-		if err := cmp.Or(p.checkReinstalled(m), m.checkNetwork(known)); err != nil {
+		if err := cmp.Or(p.checkReplaced(m), m.checkNetwork(known)); err != nil {
 			return err
 		}
 	}
@@ -107,17 +109,28 @@ func (p *plan) checkMachines() error {
 	return checkClocks(p.all)
 }
 
-// checkReinstalled refuses an empty machine that the cluster has under the same target or address. Its former node may have had data.
-func (p *plan) checkReinstalled(m *machine) error {
-	if m.claim != nil {
-		return nil
+// checkReplaced refuses a machine that would take the place of a node whose data it lacks, or has only a copy of.
+func (p *plan) checkReplaced(m *machine) error {
+	var listed []logins.Machine
+	if p.login != nil {
+		listed = p.login.Machines
 	}
-
-	isInLogin := p.login != nil && slices.ContainsFunc(p.login.Machines, func(old logins.Machine) bool { return old.SSH == m.target || old.Address == m.address })
+	hasTarget := slices.ContainsFunc(listed, func(old logins.Machine) bool { return old.SSH == m.target })
+	hasAddress := slices.ContainsFunc(listed, func(old logins.Machine) bool { return old.Address == m.address })
 	isInTunnel := m.network == nil && slices.ContainsFunc(p.all, func(other *machine) bool { return other.keyOf(m.address) != "" })
-	if isInLogin || isInTunnel {
+	hasJoined := m.settings.get("join") != "" && !peer.IsInvitation(m.settings.get("join"))
+
+	removal := fmt.Sprintf("first remove its former node: paceline cluster remove %s --cluster %s", m.target, p.name)
+	switch {
+	case m.claim == nil && (hasTarget || hasAddress || isInTunnel):
 		return failure(fsm.Conflict, "%s is empty, but cluster %s already has a machine at %s", m.target, p.name, m.address).
-			WithHint("if the machine was reinstalled, first remove its former node: paceline cluster remove %s --cluster %s", m.target, p.name)
+			WithHint("if the machine was reinstalled, %s", removal)
+	case isNew(m) && hasJoined:
+		return failure(fsm.Conflict, "%s has been node %s, but lacks its data", m.target, m.node).
+			WithHint("check that /var/lib/paceline is mounted; if the data is lost, %s", removal)
+	case hasAddress && !hasTarget:
+		return failure(fsm.Conflict, "%s has node %s, which the login %s knows on another machine", m.target, m.node, p.name).
+			WithHint("if it is a copy of that machine, turn it off; if only its target has changed, log out, and run paceline cluster create with all machines")
 	}
 	return nil
 }

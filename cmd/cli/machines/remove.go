@@ -2,6 +2,7 @@ package machines
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +18,8 @@ type removal struct {
 	entry logins.Machine
 	// leaving is nil unless the machine can be reached and has this cluster's claim.
 	leaving *machine
-	isAlive bool
+	// isAlive and hasLeft describe its node. One that leaves has stopped its instances.
+	isAlive, hasLeft bool
 	// rest is the login without the machine. members and absent are its machines.
 	rest    *logins.Login
 	members []*machine
@@ -34,6 +36,7 @@ func (o *Operator) Remove(ctx context.Context, login *logins.Login, name string)
 	if r.isAlive {
 		o.notef("%s: draining node %s", r.entry.SSH, r.entry.Node)
 		err = o.api.DrainAndLeave(ctx, r.entry.Node)
+		r.hasLeft = true
 	} else {
 		o.notef("%s: removing node %s, which is down", r.entry.SSH, r.entry.Node)
 		err = o.api.RemoveNode(ctx, r.entry.Node)
@@ -58,6 +61,16 @@ func (o *Operator) checkRemoval(ctx context.Context, login *logins.Login, name s
 	r.rest.Machines = slices.Delete(slices.Clone(login.Machines), k, k+1)
 	r.members, r.absent = o.inspectMembers(ctx, login, r.rest.Machines)
 
+	var known []netip.Addr
+	for _, entry := range login.Machines {
+		known = append(known, entry.Address)
+	}
+	for _, m := range r.members {
+		if err := m.checkNetwork(slices.Concat(known, addressesOf(r.members))); err != nil {
+			return nil, err
+		}
+	}
+
 	var whyNot error
 	r.leaving, whyNot = o.inspectLeaving(ctx, login, r.entry)
 
@@ -71,6 +84,7 @@ func (o *Operator) checkRemoval(ctx context.Context, login *logins.Login, name s
 	}
 
 	r.isAlive = isAlive(status, r.entry.Node)
+	r.hasLeft = slices.ContainsFunc(status.Members, func(m client.Member) bool { return m.Name == r.entry.Node && m.Status == "left" })
 	if r.isAlive && whyNot != nil {
 		return nil, withAdvice(whyNot, "node %s counts as alive; if its machine has just failed, try again in a minute", r.entry.Node)
 	}
@@ -125,11 +139,11 @@ func (o *Operator) shutOut(ctx context.Context, r *removal) error {
 	address := r.entry.Address
 	if r.leaving != nil {
 		o.notef("%s: stopping", r.entry.SSH)
-		if err := r.leaving.run(ctx, "retire", strconv.FormatBool(r.isAlive)); err != nil {
+		if err := r.leaving.run(ctx, "retire", strconv.FormatBool(r.hasLeft)); err != nil {
 			return err
 		}
 	}
-	if !r.isAlive {
+	if !r.hasLeft {
 		o.notef("note: if %s still exists, turn it off, because its instances may still run", r.entry.SSH)
 	}
 

@@ -1,7 +1,6 @@
 package machines
 
 import (
-	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -98,13 +97,4 @@ func newSettings(member settings, changes []Setting) settings {
 		s = s.with(change.Flag, change.Value)
 	}
 	return s.with("advertise", "auto")
-}
-
-// joinList returns the value of --join for nodes at some private addresses.
-func joinList(addresses []netip.Addr) string {
-	var list []string
-	for _, address := range addresses {
-		list = append(list, netip.AddrPortFrom(address, peerPort).String())
-	}
-	return strings.Join(list, ",")
 }

@@ -23,7 +23,8 @@ running() { echo "/proc/$(systemctl show --property MainPID --value paceline)/ex
 entries() { [ ! -e $data ] || ls -A -I lost+found $data/; }
 
 # quietly keeps a program's output off the connection, whose loss would end the program.
-quietly() { output=$("$@" 2>&1 </dev/null) || { echo "$output" >&2; return 1; }; }
+# It also withholds the lock, which a daemon would keep.
+quietly() { output=$("$@" 2>&1 </dev/null 9>&-) || { echo "$output" >&2; return 1; }; }
 
 # put PATH MODE TEXT replaces a file atomically and durably.
 put() {
@@ -37,7 +38,11 @@ move() { sync "$1" && mv -f "$1" "$2" && sync "${2%/*}"; }
 copy() { cp "$1" "$2.part" && chmod 755 "$2.part" && move "$2.part" "$2"; }
 
 # cli runs the CLI against this machine's node, whatever logins and variables root has.
-cli() { env -i HOME=/nonexistent PACELINE_ENDPOINTS=127.0.0.1:7700 $binary "$@"; }
+# While the node is stopped, another program could listen at its port and receive its token.
+cli() {
+	systemctl is-active --quiet paceline || fail "the node is not running; see: journalctl -u paceline"
+	env -i HOME=/nonexistent PACELINE_ENDPOINTS=127.0.0.1:7700 $binary "$@"
+}
 
 # fact NAME COMMAND prints a command's output on one line. A failure ends the step, so it is never taken for an empty result.
 fact() {
@@ -112,7 +117,7 @@ step_packages() {
 	export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 	umask 022
 	for _ in $(seq 120); do
-		output=$(exec 2>&1 </dev/null && dpkg --configure -a && { apt-get -q update || true; } &&
+		output=$(exec 2>&1 </dev/null 9>&- && dpkg --configure -a && { apt-get -q update || true; } &&
 			apt-get -qy --no-install-recommends --no-remove -o Dpkg::Options::=--force-confold install "$@") && return
 		case $output in *'Could not get lock'* | *'lock was locked'* | *'locked by another'*) sleep 5 ;; *) break ;; esac
 	done

@@ -2,6 +2,8 @@ package machines
 
 import (
 	"context"
+	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +41,7 @@ func (o *Operator) Upgrade(ctx context.Context, login *logins.Login, r UpgradeRe
 	outdated := filter(all, (*machine).isOutdated)
 	stopped := filter(outdated, func(m *machine) bool { return !m.isRunning })
 	for k, m := range slices.Concat(stopped, filter(outdated, func(m *machine) bool { return m.isRunning })) {
-		o.notef("%s: upgrading node %s", m.target, m.node)
+		o.notef("%s: upgrading node %s from %s to %s", m.target, m.node, m.version, version)
 		err := m.switchBinary(ctx, r)
 		if err == nil && k >= len(stopped)-1 {
 			err = o.awaitHealth(ctx, login, m, all)
@@ -84,8 +86,18 @@ func (o *Operator) prepareUpgrade(ctx context.Context, login *logins.Login, all 
 	}
 
 	version, err = o.stage(ctx, all)
-	if err != nil || !runOneBuild(all) || !slices.ContainsFunc(all, func(m *machine) bool { return m.runningSum != m.stagedSum }) {
-		return version, err
+	if err != nil {
+		return "", err
+	}
+	for _, m := range all {
+		if o.Binary == "" && isOlder(version, m.version) {
+			return "", failure(fsm.Conflict, "node %s runs version %.64s, but this program has the older version %s", m.node, m.version, version).
+				WithHint("install a newer one on this computer; to downgrade, pass --roll-back or --binary")
+		}
+	}
+
+	if !runOneBuild(all) || !slices.ContainsFunc(all, func(m *machine) bool { return m.runningSum != m.stagedSum }) {
+		return version, nil
 	}
 	return version, onEach(all, func(m *machine) error {
 		m.previousLevel = status.FeatureLevel
@@ -128,6 +140,26 @@ func checkRollback(all []*machine) error {
 		}
 	}
 	return nil
+}
+
+// versionForm has the numbers of a release, and the suffix of a version before it, such as -dev.120.
+var versionForm = regexp.MustCompile(`^v?(\d+)\.(\d+)\.(\d+)(-.*)?`)
+
+// isOlder reports whether a version is known to precede another.
+func isOlder(version, other string) bool {
+	rank := func(text string) []int {
+		parts := versionForm.FindStringSubmatch(text)
+		if parts == nil {
+			return nil
+		}
+
+		build := math.MaxInt
+		if parts[4] != "" {
+			build = firstNumber(parts[4])
+		}
+		return []int{firstNumber(parts[1]), firstNumber(parts[2]), firstNumber(parts[3]), build}
+	}
+	return rank(version) != nil && slices.Compare(rank(version), rank(other)) < 0
 }
 
 // runOneBuild reports whether no upgrade is half done. Only then is the running binary the one to roll back to.
