@@ -31,7 +31,7 @@ func Binary(dir string) (string, error) {
 // Build compiles a package, named from the root of the repository, into the absolute path out.
 // It uses the flags of a release: with any others, Go would compile the standard library once more.
 func Build(out, pkg string) error {
-	root, err := repositoryRoot()
+	root, err := RepositoryRoot()
 	if err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ func Build(out, pkg string) error {
 	return nil
 }
 
-// repositoryRoot looks for the repository around the working directory.
-func repositoryRoot() (string, error) {
+// RepositoryRoot looks for the repository around the working directory.
+func RepositoryRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err

@@ -51,7 +51,7 @@ func ComposePrograms(tb testing.TB) [][]string {
 // It starts nothing.
 func NewProject(tb testing.TB, program []string, dir, repository string, nodes int) *Project {
 	tb.Helper()
-	root, err := repositoryRoot()
+	root, err := RepositoryRoot()
 	must(tb, err)
 
 	name := fmt.Sprintf("paceline-e2e-%d", rand.Uint32())

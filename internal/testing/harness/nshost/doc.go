@@ -1,3 +1,3 @@
-// Package nshost makes machines out of Linux namespaces, each with a Docker engine of its own. It never uses the real
-// machine's engine. It is a package of its own so that suites without such hosts do not need x/sys.
+// Package nshost makes machines out of Linux namespaces, with a Docker engine or a systemd of their own. It never uses the real
+// machine's. It is a package of its own so that suites without such hosts do not need x/sys.
 package nshost

@@ -96,15 +96,17 @@ func (m *Host) signalPrograms(signal syscall.Signal) error {
 // programs returns the descendants of the host's first process, parents first. It leaves out the cat of host.sh,
 // with which the host would end.
 func (m *Host) programs() []int {
-	pids := slices.DeleteFunc(childrenOf(m.first.Pid()), func(pid int) bool {
-		name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // a process that has ended has no name
-		return string(name) == "cat\n"
-	})
+	pids := slices.DeleteFunc(childrenOf(m.first.Pid()), func(pid int) bool { return programName(pid) == "cat" })
 
 	for k := 0; k < len(pids); k++ {
 		pids = append(pids, childrenOf(pids[k])...)
 	}
 	return pids
+}
+
+func programName(pid int) string {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // a process that has ended has no name
+	return strings.TrimSpace(string(name))
 }
 
 func childrenOf(pid int) []int {

@@ -9,14 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
@@ -38,12 +35,12 @@ var (
 //	n2 (10.0.0.2) ─┼─ switch (10.0.0.254), which they know as example.com
 //	n3 (10.0.0.3) ─┘
 type Hosts struct {
+	*Switch
 	// Dir has all that they write, and their logs. Scripts run in it.
 	Dir string
 	All []*Host
 
-	env    []string
-	bridge *harness.Process
+	env []string
 }
 
 // Host is one of the [Hosts].
@@ -55,11 +52,13 @@ type Host struct {
 }
 
 // Check returns what this machine lacks for [Start], or nil.
-func Check() error {
+func Check() error { return checkTools("dockerd", "docker", "curl", "nsenter", "setpriv", "ip") }
+
+func checkTools(tools ...string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("hosts of namespaces need root")
 	}
-	for _, tool := range []string{"dockerd", "docker", "curl", "nsenter", "setpriv", "ip"} {
+	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			return fmt.Errorf("hosts of namespaces need %s", tool)
 		}
@@ -78,12 +77,7 @@ func Start(ctx context.Context, dir, binary string, env ...string) (*Hosts, erro
 }
 
 func (h *Hosts) start(ctx context.Context, binary string) (err error) {
-	holder := exec.Command("cat")
-	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	if h.bridge, err = startTied(holder, filepath.Join(h.Dir, "switch.log")); err != nil {
-		return err
-	}
-	if err := h.OnSwitch(ctx, "ip link add br0 type bridge && ip addr add 10.0.0.254/24 dev br0 && ip link set br0 up"); err != nil {
+	if h.Switch, err = startSwitch(ctx, h.Dir, "10.0.0.254"); err != nil {
 		return err
 	}
 
@@ -136,7 +130,7 @@ func startTied(cmd *exec.Cmd, log string) (*harness.Process, error) {
 
 // Close ends all that runs on the hosts. It leaves Dir.
 func (h *Hosts) Close() error {
-	err := h.bridge.Kill()
+	err := h.close()
 	for _, m := range h.All {
 		err = errors.Join(err, m.first.Kill())
 	}
@@ -161,39 +155,8 @@ func removeCgroupTree(name string) {
 	}
 }
 
-// OnSwitch runs a script in the switch's network, where each host's link has the host's name.
-func (h *Hosts) OnSwitch(ctx context.Context, script string) error {
-	out, err := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(h.bridge.Pid()), "-n", "sh", "-ec", script).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w\n%s", script, err, out)
-	}
-	return nil
-}
-
-// InNetwork calls open in the switch's network. The sockets that it opens stay there.
-func (h *Hosts) InNetwork(open func() error) error { return inNetworkOf(h.bridge, open) }
-
-// InNetwork is [Hosts.InNetwork] for the host's own network, with its loopback.
+// InNetwork is [Switch.InNetwork] for the host's own network, with its loopback.
 func (m *Host) InNetwork(open func() error) error { return inNetworkOf(m.first, open) }
-
-func inNetworkOf(p *harness.Process, open func() error) error {
-	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", p.Pid()))
-	if err != nil {
-		return err
-	}
-	defer namespace.Close() //nolint:errcheck // only read
-
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // for good, so the thread ends with this goroutine
-		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			err = open()
-		}
-		done <- err
-	}()
-	return <-done
-}
 
 // Path returns where this process finds a file of the host. An absolute link, such as /var/run, would lead out of it.
 func (m *Host) Path(file string) string { return fmt.Sprintf("/proc/%d/root%s", m.first.Pid(), file) }
@@ -207,16 +170,21 @@ func (m *Host) environment() []string {
 
 // Run runs a script of bash on the host, and returns its standard output.
 func (m *Host) Run(ctx context.Context, script string) (string, error) {
-	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(m.first.Pid()), "-m", "-n", "-p", "-u",
 		"bash", "-c", "set -eu -o pipefail\ncd \"$1\"; shift\n"+script, "bash", m.hosts.Dir)
 	cmd.Env = m.environment()
+	return output(cmd, m.Name+": "+script)
+}
+
+// output runs a command, and returns its standard output. Its error begins with what, and has both outputs.
+func output(cmd *exec.Cmd, what string) (string, error) {
+	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = time.Second
 
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %s\n%w\n%s%s", m.Name, script, err, out, &stderr)
+		return "", fmt.Errorf("%s\n%w\n%s%s", what, err, out, &stderr)
 	}
 	return string(out), nil
 }
