@@ -7,7 +7,7 @@ readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|Olde
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
-readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES='(ComposeFiles|ThreeMachinesGuide)' SHOP=Shop NETWORK='(PrivateNetwork|MoveToPrivateNetwork)'
+readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES='(ComposeFiles|ThreeMachinesGuide)' SHOP=Shop NETWORK='(PrivateNetwork|MoveToPrivateNetwork)' CLUSTER='Cluster(OverSSH|Create)'
 readonly STATE_IN_PROXY='OneVisitorsErrors|PlannedMoves'
 readonly STEADY_SHARDS=SteadyShards ALARMS=Alarms CHECKOUT=Checkout LISTENERS=Listeners ON_DISK=OnDiskOutgrowsMemory
 readonly HISTORIES=CommittedEntriesMatch ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
@@ -69,6 +69,7 @@ nightly_parts() {
 
   $row compose-files 1 e2e 'three products under Docker Compose and under Paceline, and docs/three-machines.md' part apps "$COMPOSE_FILES"
   $row network 1 network 'cmd/node/privatenet: three public machines, probed from a fourth and captured, before and after a reboot; the move of a running cluster, with systemd' part apps "$NETWORK"
+  $row cluster 1 servers 'cmd/cli/{machines,ssh,logins} and deploy/systemd: from empty servers to HTTPS, and on to an upgrade, over SSH' part apps "$CLUSTER"
   $row shop 1 e2e 'volumes and backups, with a shop on PostgreSQL' part apps "$SHOP"
   $row restores 1 e2e 'a fault at each step of loading a dump into a running instance' part apps "$RESTORES/dump"
   $row restores-stopped 1 e2e 'the same for restores before the instance starts' part apps "$RESTORES" /dump
@@ -121,7 +122,7 @@ race_all() {
 
 test_apps() {
   if e2e/apps/install.sh; then
-    step apps make test-apps ARGS="-skip '^Test($RESTORES|$PATRONI|$SENTINEL|$GALERA|$COMPOSE_FILES|$SHOP|$NETWORK)'"
+    step apps make test-apps ARGS="-skip '^Test($RESTORES|$PATRONI|$SENTINEL|$GALERA|$COMPOSE_FILES|$SHOP|$NETWORK|$CLUSTER)'"
   else
     skip apps "needs the programs of e2e/apps/install.sh"
   fi

@@ -24,7 +24,7 @@ import (
 var selection = flag.String("apps", "all", "the applications and features to test, separated by commas")
 
 // features have a test and a cluster of their own.
-var features = []string{"bank", "caddy", "compose", "https", "private", "replicated", "restore", "shop", "sites"}
+var features = []string{"bank", "caddy", "cluster", "compose", "https", "private", "replicated", "restore", "shop", "sites"}
 
 // patience bounds every wait; nothing depends on its length.
 const patience = 3 * time.Minute

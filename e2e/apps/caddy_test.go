@@ -16,8 +16,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
@@ -119,11 +121,16 @@ func rerunIsolated(t *testing.T) {
 	binary, err := harness.Binary(t.TempDir()) // a build may need the network
 	must(t, err)
 
-	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "sh", "-c", isolation, "sh", os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.timeout", "10m")
-	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "PACELINE_BIN="+binary)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "sh", "-c", isolation, "sh", os.Args[0], "-test.run", "^"+t.Name()+"$")
+	cmd.Args = append(cmd.Args, "-test.v="+strconv.FormatBool(testing.Verbose()))
+	if deadline, ok := t.Deadline(); ok {
+		cmd.Args = append(cmd.Args, "-test.timeout", time.Until(deadline).String())
 	}
+
+	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "PACELINE_BIN="+binary)
+	cmd.Stdout = t.Output()
+	cmd.Stderr = cmd.Stdout
+	must(t, cmd.Run())
 }
 
 func fingerprintOf(c *cluster, host string) string {

@@ -80,9 +80,20 @@ type trap struct {
 	release chan struct{}
 }
 
-// startCA starts the CA, and writes three files to the cluster's directory: directory-ca.pem verifies
-// its API, root.pem what it issues, and eab.key is the key of the external account "ops".
+// caPlace has the addresses of the CA's API and DNS server, and the ports at which it validates.
+type caPlace struct {
+	api, dns            string
+	httpPort, httpsPort int
+}
+
+// startCA starts the CA on loopback.
 func startCA(c *cluster) *testCA {
+	return startCAAt(c, caPlace{api: "127.0.0.1:0", dns: harness.FreeIP(c.t) + ":7753", httpPort: httpPort, httpsPort: httpsPort})
+}
+
+// startCAAt starts the CA, and writes three files to the cluster's directory: directory-ca.pem verifies
+// its API, root.pem what it issues, and eab.key is the key of the external account "ops".
+func startCAAt(c *cluster, place caPlace) *testCA {
 	c.t.Setenv("PEBBLE_VA_NOSLEEP", "1")
 	c.t.Setenv("PEBBLE_VA_ALWAYS_VALID", "0")
 	c.t.Setenv("PEBBLE_AUTHZREUSE", "0")
@@ -90,13 +101,13 @@ func startCA(c *cluster) *testCA {
 
 	quiet := log.New(io.Discard, "", 0)
 	a := &testCA{roots: x509.NewCertPool(), store: db.NewMemoryStore(), orders: map[string][]*core.Order{}}
-	resolver := a.startDNS(c, quiet)
+	a.startDNS(c, place.dns, quiet)
 
 	issuer := ca.New(quiet, a.store, "", "ecdsa", 0, 1, map[string]ca.Profile{
 		"long":  {ValidityPeriod: 90 * 24 * 3600},
 		"short": {ValidityPeriod: uint64(shortLife / time.Second)},
 	})
-	validator := va.New(quiet, httpPort, httpsPort, true, resolver, a.store)
+	validator := va.New(quiet, place.httpPort, place.httpsPort, true, place.dns, a.store)
 	front := wfe.New(quiet, a.store, validator, issuer, []string{"pebble.test"}, true, true, 0, 0)
 	a.pebble = front.Handler()
 	a.roots.AddCert(issuer.GetRootCert(0).Cert)
@@ -105,8 +116,9 @@ func startCA(c *cluster) *testCA {
 	eabKey := base64.RawURLEncoding.EncodeToString(a.eabKey)
 	must(c.t, a.store.AddExternalAccountKeyByID("ops", eabKey))
 
-	server := httptest.NewUnstartedServer(a)
-	server.Config.ErrorLog = quiet // killed leaders break their connections
+	listener, err := net.Listen("tcp", place.api)
+	must(c.t, err)
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: a, ErrorLog: quiet}} // killed leaders break their connections
 	server.StartTLS()
 	c.t.Cleanup(server.Close)
 	a.directory = server.URL + wfe.DirectoryPath
@@ -117,10 +129,8 @@ func startCA(c *cluster) *testCA {
 	return a
 }
 
-// startDNS starts the only resolver that the CA asks, and returns its address. It knows no name by default.
-func (a *testCA) startDNS(c *cluster, logger *log.Logger) string {
-	address := harness.FreeIP(c.t) + ":7753"
-
+// startDNS starts the only resolver that the CA asks. It knows no name by default.
+func (a *testCA) startDNS(c *cluster, address string, logger *log.Logger) {
 	var err error
 	a.dns, err = challtestsrv.New(challtestsrv.Config{DNSAddrs: []string{address}, Log: logger})
 	must(c.t, err)
@@ -136,7 +146,6 @@ func (a *testCA) startDNS(c *cluster, logger *log.Logger) string {
 		}
 		return conn.Close()
 	})
-	return address
 }
 
 // point gives a host one address. It goes through a CNAME, which can be replaced without a gap.

@@ -36,7 +36,7 @@ func startProvider(t *testing.T) *provider {
 	must(t, err)
 	p := &provider{ctx: interruptible(t), dir: dir}
 
-	harness.NewClusterIn(t, dir).LogLines = 40 // it removes the files, or prints the journals
+	harness.NewClusterIn(t, dir).LogLines = 20 // it removes the files, or prints the journals
 	p.binary, err = harness.Binary(dir)
 	must(t, err)
 
