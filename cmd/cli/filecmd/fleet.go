@@ -94,7 +94,7 @@ func readFleet(env *command.Env, paths []string, cluster namer) (*fleet, error) 
 			return nil, err
 		}
 
-		l, err := listFiles(path)
+		l, err := listFilesFor(env, path, cluster)
 		if err != nil {
 			return nil, err
 		}
@@ -108,6 +108,9 @@ func readFleet(env *command.Env, paths []string, cluster namer) (*fleet, error) 
 				return nil, err
 			}
 		}
+	}
+	if err := f.checkMissedOverlay(env, cluster); err != nil {
+		return nil, err
 	}
 	if err := f.addOverlays(env, files, cluster); err != nil {
 		return nil, err

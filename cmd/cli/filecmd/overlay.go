@@ -74,6 +74,24 @@ func checkNotOverlay(path string, cluster namer) error {
 		WithHint("pass only " + SettingsFile + ", and choose the cluster with --cluster; or rename this file, if it is complete")
 }
 
+// listFilesFor is [listFiles] for a cluster. One without a name has no overlays, so it gets all fleet files of a directory.
+func listFilesFor(env *command.Env, path string, cluster namer) (fileList, error) {
+	l, err := listFiles(path)
+	if err != nil || cluster == nil || len(l.overlays) == 0 {
+		return l, err
+	}
+
+	name, err := cluster()
+	if err != nil || name != "" {
+		return l, err
+	}
+
+	env.Out.Notef("note: this cluster has no name, so it gets %s in full; to give it one: paceline cluster rename NAME", strings.Join(l.overlays, ", "))
+	l.files = slices.Sorted(slices.Values(slices.Concat(l.files, l.overlays)))
+	l.overlays = nil
+	return l, nil
+}
+
 // findOverlay returns the path of the cluster's overlay in a directory, or "". It refuses to go without one if a file seems meant as such.
 func findOverlay(env *command.Env, dir string, cluster namer) (string, error) {
 	entries, err := os.ReadDir(dir)
@@ -132,6 +150,10 @@ func isNear(word, name string) bool {
 
 // addOverlays merges the cluster's overlay of each [SettingsFile] among some files into the fleet.
 func (f *fleet) addOverlays(env *command.Env, files []string, cluster namer) error {
+	if slices.ContainsFunc(files, isOverlay) { // it was read in full, so the cluster has no name
+		return nil
+	}
+
 	for _, file := range files {
 		if cluster == nil || filepath.Base(file) != SettingsFile {
 			continue
@@ -165,6 +187,12 @@ func (f *fleet) addOverlay(env *command.Env, path string) error {
 			f.sources[patch.String()] = patch.source
 			f.items = append(f.items, patch)
 			continue
+		}
+
+		// The other file may be applied alone, and so may the settings, for which the patch would be a whole resource.
+		if filepath.Clean(f.items[k].artifactFile) != filepath.Join(filepath.Dir(path), SettingsFile) {
+			return exit.Usagef("%s: %s is defined in %s, but this file may change only the %s beside it", patch.source, patch, f.items[k].source, SettingsFile).
+				WithHint("move that resource into " + SettingsFile)
 		}
 
 		if err := f.items[k].patch(patch); err != nil {
