@@ -27,8 +27,9 @@ const (
 )
 
 // options bound the wait for a dead machine, and turn off what a user's configuration may add for interactive sessions.
+// A forwarded agent would lend the user's keys to whoever is root on the machine.
 var options = []string{
-	"-T",
+	"-T", "-a", "-x",
 	"-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3",
 	"-o", "ClearAllForwardings=yes", "-o", "PermitLocalCommand=no", "-o", "RemoteCommand=none", "-o", "LogLevel=ERROR",
 }
