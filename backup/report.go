@@ -30,7 +30,7 @@ func (r *restorer) note(hint, format string, args ...any) {
 
 // afterRestore finds what is missing or paused after the state was restored.
 var afterRestore = []func(*notes){
-	(*notes).leftOut, (*notes).tokens, (*notes).secrets, (*notes).paused, (*notes).machines, (*notes).recoveryKey,
+	(*notes).leftOut, (*notes).tokens, (*notes).secrets, (*notes).paused, (*notes).machines, (*notes).recoveryKey, (*notes).clusterName,
 }
 
 func (r *restorer) report(ctx context.Context) *client.RestoreReport {
@@ -173,6 +173,16 @@ func (n *notes) machines() {
 func (n *notes) recoveryKey() {
 	if len(recoveryKeyOf(n.now)) == 0 {
 		n.add("paceline cluster recovery-key FILE", "this cluster has no recovery key yet, so it cannot save backups")
+	}
+}
+
+// clusterName warns that a cluster without a name does not get the settings of the backup's cluster. A restore does not name it,
+// because it may be only a copy.
+func (n *notes) clusterName() {
+	saved := n.backup.State.ClusterName()
+	if saved != "" && n.now.ClusterName() == "" {
+		n.add("if it replaces that cluster: paceline cluster rename "+saved,
+			"the backup is of cluster %s, but this cluster has no name, so a deploy would reset what paceline.%[1]s.yaml sets", saved)
 	}
 }
 
