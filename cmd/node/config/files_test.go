@@ -43,3 +43,21 @@ func TestEveryFileFlagIsProtected(t *testing.T) {
 		t.Error("--config /dev/null hides the device")
 	}
 }
+
+func TestNamedLoginsAreHidden(t *testing.T) {
+	for _, variable := range []string{"HOME", "XDG_CONFIG_HOME", "AppData"} {
+		t.Setenv(variable, t.TempDir())
+	}
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	logins := filepath.Join(dir, "paceline", "logins")
+	if err := os.MkdirAll(logins, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if paths := new(config.Config).HiddenPaths(); !slices.Contains(paths, logins) {
+		t.Errorf("instances may read %s; only %v are hidden", logins, paths)
+	}
+}
