@@ -24,7 +24,7 @@ func announceDev(portBase int, warnings io.Writer) (withdraw func()) {
 		return withdraw
 	}
 
-	if _, missing := os.Stat(login); missing == nil {
+	if command.LoggedIn(os.Getenv) {
 		_, _ = fmt.Fprintf(warnings, "warning: commands without --endpoint go to the cluster of your login, because they cannot see this dev: %v\n", err)
 	}
 	return func() {}

@@ -19,6 +19,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
+	"github.com/pacelinehq/paceline/cmd/cli/logins"
+	"github.com/pacelinehq/paceline/cmd/cli/ssh"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/sshtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
@@ -128,6 +130,7 @@ func TestChoiceOfACluster(t *testing.T) {
 		{list + "--cluster staging -e " + old.URL, exit.Usage, "both choose a cluster"},
 		{"PACELINE_CLUSTER=production" + list + "--cluster=", exit.Usage, "the name is empty"},
 		{list + "--cluster staging --cluster production", exit.Usage, "only one cluster"},
+		{"PACELINE_API_ADDR=" + old.Listener.Addr().String() + " health --cluster staging", exit.OK, "ok"},
 		{list + "--cluster stagign", exit.Usage, "not logged in to a cluster named stagign"},
 		{list + "--cluster ../login", exit.Usage, "cannot be the name"},
 		{"logout --cluster stagign", exit.Usage, "not logged in"},
@@ -143,12 +146,28 @@ func TestChoiceOfACluster(t *testing.T) {
 	}
 	u.expect(list, exit.Usage, "several clusters")
 	u.expect(list+"--cluster staging", exit.Usage, "logout --cluster staging")
+	u.expect("login --cluster staging --token "+staging.token+" "+staging.URL, exit.Usage, "cannot read")
 	u.expect("logout --cluster staging", exit.OK, "logged out")
 	u.expect(list, exit.OK, "of-p")
 
 	if production.foreignTokens.Load()+staging.foreignTokens.Load()+old.foreignTokens.Load() > 0 {
 		t.Error("a node has received another cluster's token")
 	}
+}
+
+func TestLoginKeepsTheLoginThatManagesMachines(t *testing.T) {
+	node, u := newNamedNode(t, "production", "p"), newUser(t)
+	store := logins.StoreOf(func(string) string { return u.file })
+	machine := logins.Machine{SSH: ssh.Target{User: "root", Host: "127.0.0.1", Port: 1}, Node: "n1"}
+	if err := store.Save(&logins.Login{Name: "production", Token: "admin", Cluster: "p", Machines: []logins.Machine{machine}}); err != nil {
+		t.Fatal(err)
+	}
+
+	login := "login --cluster production --token " + node.token + " " + node.URL
+	u.expect(login, exit.Usage, "would replace your login production")
+	u.expect("logout", exit.OK, "paceline cluster create production root@127.0.0.1:1")
+	u.expect(login, exit.OK, "logged in")
+	u.expect(login, exit.OK, "logged in")
 }
 
 func TestLoginThroughSSH(t *testing.T) {

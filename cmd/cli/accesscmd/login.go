@@ -111,8 +111,14 @@ func LogoutCommand(env *command.Env) *cobra.Command {
 				return err
 			}
 
-			if err := env.Cluster.Logins().Remove(cmp.Or(name, logins.Default)); err != nil {
+			name = cmp.Or(name, logins.Default)
+			old, unreadable := env.Cluster.Logins().Get(name)
+			if err := env.Cluster.Logins().Remove(name); err != nil {
 				return err
+			}
+
+			if unreadable == nil && len(old.Machines) > 0 {
+				env.Out.Notef("to log in again: %s", old.Command())
 			}
 			return env.Out.Say("logged out; the token remains valid until it expires or you revoke it with `paceline token delete`")
 		},

@@ -63,7 +63,7 @@ func (conn *Connector) LogInThrough(ctx context.Context, machines []logins.Machi
 		}
 	}
 	if len(urls) == 0 {
-		return nil, logins.Unreachable(failures)
+		return nil, login.Unreachable(failures)
 	}
 	for _, failure := range failures {
 		conn.out.Notef("warning: %s", failure.Error())
@@ -269,7 +269,12 @@ func (conn *Connector) explainLogin(err error) error {
 		return err
 	}
 
-	if login := conn.usedLogin(); login != nil {
+	login := conn.usedLogin()
+	switch {
+	case login == nil:
+	case login.HasNodes():
+		p.Hint = "to get a new token, run: " + login.Command()
+	default:
 		p.Hint = "create a new token with `paceline token create NAME` on a node, and log in again: " + login.Command()
 	}
 	return err

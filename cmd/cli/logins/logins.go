@@ -44,8 +44,21 @@ func CheckName(name string) error {
 	return nil
 }
 
+// HasNodes reports whether the login knows the nodes of its machines, as one from `paceline cluster create` does.
+func (l *Login) HasNodes() bool {
+	return slices.ContainsFunc(l.Machines, func(m Machine) bool { return m.Node != "" })
+}
+
 // Command returns the command line that makes the login again.
 func (l *Login) Command() string {
+	if l.HasNodes() {
+		words := []string{"paceline", "cluster", "create", l.Name}
+		for _, m := range l.Machines {
+			words = append(words, m.SSH.String())
+		}
+		return strings.Join(words, " ")
+	}
+
 	words := []string{"paceline", "login"}
 	for _, m := range l.Machines {
 		words = append(words, ssh.Scheme+m.SSH.String())
@@ -156,7 +169,8 @@ func (l *Login) Check() error {
 	return checkMachines(l.Machines)
 }
 
-// Save creates or updates a login. It does not replace the named login of another cluster, whose token may exist nowhere else.
+// Save creates or updates a login. A named login may have the only copy of an admin's token, so Save refuses to replace one that it
+// cannot read, that is of another cluster, or that knows the nodes while the new one does not.
 func (s Store) Save(l *Login) error {
 	path, err := s.Path(l.Name)
 	if err != nil {
@@ -164,10 +178,16 @@ func (s Store) Save(l *Login) error {
 	}
 
 	old, err := s.Get(l.Name)
-	isOfAnother := err == nil && old.Cluster != "" && old.Cluster != l.Cluster
-	if isOfAnother && l.Name != Default {
-		return exit.Usagef("you are logged in to another cluster named %s (ID %s)", l.Name, old.Cluster).
-			WithHint("if you no longer need that login, remove it: paceline logout --cluster " + l.Name)
+	logout := "if you no longer need that login, remove it: paceline logout --cluster " + l.Name
+	switch {
+	case l.Name == Default, errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case old.Cluster != "" && old.Cluster != l.Cluster:
+		return exit.Usagef("you are logged in to another cluster named %s (ID %s)", l.Name, old.Cluster).WithHint(logout)
+	case old.HasNodes() && !l.HasNodes():
+		return exit.Usagef("this would replace your login %s from `paceline cluster create`, which manages the machines", l.Name).
+			WithHint("to keep a second login, set PACELINE_LOGIN_FILE to another path; " + logout)
 	}
 	return l.SaveAt(path)
 }

@@ -134,7 +134,7 @@ func (l *Login) Reach(ctx context.Context, limit time.Duration, mayAsk bool) (ur
 
 	failures = slices.DeleteFunc(failures, func(err error) bool { return err == nil })
 	if first < 0 {
-		return nil, nil, Unreachable(failures)
+		return nil, nil, l.Unreachable(failures)
 	}
 	urls = l.URLs()
 	return slices.Concat(urls[first:], urls[:first]), failures, nil
@@ -183,10 +183,15 @@ func (l *Login) race(ctx context.Context, limit time.Duration) (first int, failu
 }
 
 // Unreachable returns the error for a login at which every machine has failed.
-func Unreachable(failures []error) error {
+func (l *Login) Unreachable(failures []error) error {
+	again := "paceline login ssh://USER@HOST..."
+	if l.HasNodes() {
+		again = "paceline cluster create " + l.Name + " USER@HOST..."
+	}
+
 	return &client.Problem{
 		Title: "Unreachable", Code: client.CodeUnreachable,
 		Detail: "cannot reach the cluster through SSH:\n" + errors.Join(failures...).Error(),
-		Hint:   "to use other machines or another token, log in again: paceline login ssh://USER@HOST...",
+		Hint:   "to use other machines or another token, log in again: " + again,
 	}
 }

@@ -98,7 +98,7 @@ func HealthCommand(env *command.Env) *cobra.Command {
 		Use: "health", Short: "Check a node's liveness or readiness, for container health checks", Args: command.Exactly(0),
 		Example: "  paceline health\n  paceline health --ready\n  paceline health --ready -e 10.0.0.1:7700",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !env.Cluster.HasNamedEndpoints() {
+			if !env.Cluster.HasNamedEndpoints() && env.Cluster.NamedCluster() == "" {
 				env.Cluster.Endpoints = ownEndpoint(env.Getenv("PACELINE_API_ADDR"))
 			}
 			c, err := env.Cluster.Connect()
