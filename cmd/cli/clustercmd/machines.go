@@ -134,7 +134,7 @@ func clusterUpgrade(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = `Upload this version of Paceline to all machines, and upgrade one node after the other in place.
 Instances keep running, and the proxy refuses no request. First save a backup, and read the
-steps for your release: paceline docs upgrading
+steps for your release in "paceline docs upgrading".
 
 The command stops at the first node that does not come back healthy. You can roll back
 until the cluster's feature level rises, which happens with the last node.`

@@ -45,6 +45,7 @@ func wantError(t *testing.T, err error, parts ...string) {
 // story runs a test in virtual time, with the empty machines a to d.
 func story(t *testing.T, name string, test func(*testing.T, *world)) {
 	t.Run(name, func(t *testing.T) {
+		t.Parallel()
 		synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, a, b, c, d)) })
 	})
 }

@@ -40,6 +40,7 @@ type Endpoint struct {
 	Port    Port       `json:"port"`
 }
 
+// String describes the endpoint for an error.
 func (e Endpoint) String() string {
 	return fmt.Sprintf("%s, %s port %d", e.Address, strings.ToUpper(e.Port.Protocol), e.Port.Number)
 }
