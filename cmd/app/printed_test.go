@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -153,6 +154,10 @@ func (trees *commandTrees) find(args []string) (*cobra.Command, []string, error)
 // parse reads a command line as the binary does, and stops before it would run.
 // A mention in a sentence may leave out arguments, and the last flag's value.
 func (trees *commandTrees) parse(args []string, whole bool) error {
+	if slices.Contains(args, "--cluster") { // all commands of a tree share this flag, which accepts only one value
+		trees = &commandTrees{used: map[*cobra.Command]bool{}}
+	}
+
 	c, rest, err := trees.find(args)
 	if err != nil {
 		return err

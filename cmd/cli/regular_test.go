@@ -45,7 +45,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"api backup.extract cluster.create deploy durable.restore group.scale metrics.push template.diff", "name form", "the first two arguments are two things"},
 	{"durable.erase durable.send", "name form", "it accepts GROUP/KEY, but takes any number of keys, so the check cannot see that"},
 	{"durable.list", "form of the group", "the keys of each group need a right of their own, so nothing lists those of all"},
-	{"cluster.create cron.create new secret.create token.create", "completion of NAME", "the name is new"},
+	{"cluster.create cluster.rename cron.create new secret.create token.create", "completion of NAME", "the name is new"},
 	{"session.get session.route session.delete session.data.get session.data.put session.data.delete", "completion of SESSION", "sessions cannot be listed"},
 	{"api", "completion of PATH", "any path of the API"},
 	{"backup.extract", "completion of volume/GROUP", "only the encrypted file knows its volumes"},
