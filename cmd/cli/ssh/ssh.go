@@ -45,11 +45,18 @@ type Conn struct {
 // Open connects to a machine, and lets ssh ask on the terminal. So call it for one machine after the other.
 func Open(ctx context.Context, t Target) (*Conn, error) {
 	c := newConn(t, rand.Text(), ownIdleTime)
-	if err := c.Asking().Run(ctx, "true", nil, nil, nil); err != nil {
-		c.Close()
-		return nil, err
+	var stdout, stderr tail
+	err := c.Asking().Run(ctx, "true", nil, &stdout, &stderr)
+	if err == nil {
+		return c, nil
 	}
-	return c, nil
+	c.Close()
+
+	// An account that runs no command usually prints why, such as a cloud's advice to log in as another user.
+	if _, hasExited := errors.AsType[*ExitError](err); hasExited {
+		return nil, explain(t, stderr.String()+stdout.String(), err)
+	}
+	return nil, err
 }
 
 // Shared returns a connection that begins at its first use, and that the user's next commands with the same scope reuse.

@@ -25,3 +25,17 @@ func TestSocketsNeedAPrivateDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenReportsWhyAnAccountRunsNoCommand(t *testing.T) {
+	const advice = `Please login as the user "ubuntu" rather than the user "root".`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\necho '"+advice+"'; echo; exit 142\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+
+	_, err := ssh.Open(t.Context(), ssh.Target{User: "root", Host: "web"})
+	if want := "ssh root@web: " + advice; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
