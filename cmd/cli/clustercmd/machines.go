@@ -322,6 +322,9 @@ func (f *machineFlags) parse(cmd *cobra.Command, targets []string) (machines.Req
 		if err != nil {
 			return r, err
 		}
+		if slices.ContainsFunc(r.Settings, func(earlier machines.Setting) bool { return earlier.Flag == setting.Flag }) {
+			return r, exit.Usagef("%s is set twice", setting.Flag).WithHint("separate the values of a list with commas, as in --set label=disk=ssd,rack=4")
+		}
 		if err := checkAgentFlag(cmd.Root(), setting); err != nil {
 			return r, err
 		}

@@ -56,7 +56,7 @@ func TestCheckedPortsAreTheNodes(t *testing.T) {
 }
 
 func TestParseSetting(t *testing.T) {
-	for text, isValid := range map[string]bool{"zone=a": true, "--label=a=b c": true, "zone": false, "join=x": false, "ZONE=a": false, "zone=a\nPACELINE_INSECURE=true": false} {
+	for text, isValid := range map[string]bool{"zone=a": true, "--label=a=b c": true, "zone": false, "join=x": false, "ZONE=a": false, "zone=\xe4": false, "zone=a\nPACELINE_INSECURE=true": false} {
 		if _, err := machines.ParseSetting(text); (err == nil) != isValid {
 			t.Errorf("%q: %v", text, err)
 		}

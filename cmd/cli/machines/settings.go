@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 )
@@ -76,8 +77,9 @@ type Setting struct{ Flag, Value string }
 // ParseSetting reads FLAG=VALUE.
 func ParseSetting(text string) (Setting, error) {
 	flag, value, hasValue := strings.Cut(strings.TrimPrefix(text, "--"), "=")
+	isText := utf8.ValidString(value) && !strings.ContainsFunc(value, unicode.IsControl) // otherwise systemd may ignore the whole file
 	switch {
-	case !hasValue || !flagName.MatchString(flag) || strings.ContainsFunc(value, unicode.IsControl):
+	case !hasValue || !flagName.MatchString(flag) || !isText:
 		return Setting{}, exit.Usagef("--set %.64q is not a flag of the agent with its value, such as zone=a", text)
 	case slices.Contains(managedFlags, flag):
 		return Setting{}, exit.Usagef("--set cannot change %s, on which this command depends", flag).WithHint("to install a node by hand, see: paceline docs install")

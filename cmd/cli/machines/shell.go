@@ -54,7 +54,7 @@ func BecomeRoot(ctx context.Context, target ssh.Target, conn Conn, askPassword f
 
 	s := &rootShell{Conn: conn, target: target}
 	var exited *ssh.ExitError
-	for _, s.sudo = range []string{"", "sudo -n "} {
+	for _, s.sudo = range []string{"", "sudo -n -k "} { // -k ignores a remembered password, which could expire between two steps
 		err := conn.Run(ctx, s.sudo+isRoot, nil, nil, nil)
 		if !errors.As(err, &exited) {
 			return s, err
