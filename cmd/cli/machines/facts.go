@@ -39,6 +39,7 @@ type facts struct {
 	identity struct {
 		Cluster string `json:"cluster"`
 		Level   int    `json:"level"`
+		HasLeft bool   `json:"left"`
 	}
 	claim    *claim
 	settings settings

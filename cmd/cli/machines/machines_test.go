@@ -148,6 +148,9 @@ func TestSecondRunFinishes(t *testing.T) {
 					t.Fatalf("after a kill at moment %d: %v", killAt, err)
 				}
 				w.wantCluster(test.version, test.want...)
+				if name == "remove" && w.hosts[a].Network != nil {
+					t.Fatalf("after a kill at moment %d, the removed machine keeps its private network", killAt)
+				}
 				if previous := versionOf(w.hosts[a].Previous); name == "upgrade" && previous != "v1" {
 					t.Fatalf("after a kill at moment %d, a rollback would install %q", killAt, previous)
 				}
@@ -262,6 +265,7 @@ func TestRefusals(t *testing.T) {
 		{"upgrade without a machine", func(w *world) { lose(w, c) }, upgrade, "timed out"},
 		{"upgrade with a stopped node", func(w *world) { w.hosts[c].Running = "" }, upgrade, "node debian-3 on root@" + c + " is down"},
 		{"upgrade with an old login", forgetLast, upgrade, "has no machine for node debian-3"},
+		{"upgrade without a stopped node's machine", func(w *world) { forgetLast(w); w.hosts[c].Running = "" }, upgrade, "has no machine for node debian-3"},
 		{"roll back without an upgrade", nil, rollBack, "has no earlier binary"},
 		{"roll back a risen level", func(w *world) { must(w.t, w.upgrade("v2+", machines.UpgradeRequest{})) }, rollBack, "has risen from 17 to 18"},
 	} {
@@ -298,6 +302,48 @@ func TestStories(t *testing.T) {
 		must(t, w.remove("root@"+a))
 		w.wantCluster("v1", b, c)
 		wantError(t, w.add("v1", a), "has the data of a node")
+	})
+
+	story(t, "a stopped node's instances keep their firewall", func(t *testing.T, w *world) {
+		must(t, w.create("production", a, b, c))
+		w.hosts[a].Running = ""
+
+		must(t, w.remove(a))
+		w.wantCluster("v1", b, c)
+		if w.hosts[a].Network == nil {
+			t.Error("the private network was removed")
+		}
+	})
+
+	story(t, "create does not restore a revoked recovery key", func(t *testing.T, w *world) {
+		create := func() (file string) {
+			result, err := w.run("v1", func(ctx context.Context, o *machines.Operator) (*machines.Result, error) {
+				return o.Create(ctx, "production", request([]string{a}))
+			})
+			must(t, err)
+			return result.RecoveryKeyFile
+		}
+		old := create()
+		cluster := w.clusters[0]
+		revoked := cluster.RecoveryKey
+		cluster.Tokens, cluster.RecoveryKey = nil, nil // as reset-access does
+
+		current := create()
+		if bytes.Equal(cluster.RecoveryKey, revoked) || !opens(current, cluster.RecoveryKey) || !opens(old, revoked) {
+			t.Errorf("the old key is in %q, and the current one in %q", old, current)
+		}
+		if again := create(); again != current {
+			t.Errorf("a further run names %q, want %q", again, current)
+		}
+	})
+
+	story(t, "a rollback begins with the node that has failed", func(t *testing.T, w *world) {
+		must(t, w.create("production", a, b, c))
+		w.hosts[b].breaks = "v2"
+		wantError(t, w.upgrade("v2", machines.UpgradeRequest{}), "node debian-2 has not come back healthy")
+
+		must(t, w.upgrade("v2", machines.UpgradeRequest{RollBack: true}))
+		w.wantCluster("v1", a, b, c)
 	})
 
 	story(t, "a founder without data is removed and joins again", func(t *testing.T, w *world) {

@@ -18,7 +18,8 @@ type removal struct {
 	entry logins.Machine
 	// leaving is nil unless the machine can be reached and has this cluster's claim.
 	leaving *machine
-	// isAlive and hasLeft describe its node. One that leaves has stopped its instances.
+	// isAlive and hasLeft describe its node. One that leaves stops its instances. The member status "left" only means a
+	// graceful shutdown, after which they keep running.
 	isAlive, hasLeft bool
 	// rest is the login without the machine. members and absent are its machines.
 	rest    *logins.Login
@@ -33,18 +34,9 @@ func (o *Operator) Remove(ctx context.Context, login *logins.Login, name string)
 		return nil, unchanged(err)
 	}
 
-	if r.isAlive {
-		o.notef("%s: draining node %s", r.entry.SSH, r.entry.Node)
-		err = o.api.DrainAndLeave(ctx, r.entry.Node)
-		r.hasLeft = true
-	} else {
-		o.notef("%s: removing node %s, which is down", r.entry.SSH, r.entry.Node)
-		err = o.api.RemoveNode(ctx, r.entry.Node)
-	}
-	if err != nil && client.CodeOf(err) != fsm.NotFound {
+	if err := o.endMembership(ctx, r); err != nil {
 		return nil, unfinished(err)
 	}
-
 	if err := o.shutOut(ctx, r); err != nil {
 		return nil, unfinished(err)
 	}
@@ -84,7 +76,7 @@ func (o *Operator) checkRemoval(ctx context.Context, login *logins.Login, name s
 	}
 
 	r.isAlive = isAlive(status, r.entry.Node)
-	r.hasLeft = slices.ContainsFunc(status.Members, func(m client.Member) bool { return m.Name == r.entry.Node && m.Status == "left" })
+	r.hasLeft = r.leaving != nil && r.leaving.identity.HasLeft
 	if r.isAlive && whyNot != nil {
 		return nil, withAdvice(whyNot, "node %s counts as alive; if its machine has just failed, try again in a minute", r.entry.Node)
 	}
@@ -132,6 +124,21 @@ func findMachine(login *logins.Login, name string) (int, error) {
 			WithHint("first run: paceline cluster add %s --cluster %s", login.Machines[found[0]].SSH, login.Name)
 	}
 	return found[0], nil
+}
+
+// endMembership makes a live node leave, or removes one that is down, unless an earlier run has done so.
+func (o *Operator) endMembership(ctx context.Context, r *removal) error {
+	if r.isAlive {
+		o.notef("%s: draining node %s", r.entry.SSH, r.entry.Node)
+		r.hasLeft = true
+		return o.api.DrainAndLeave(ctx, r.entry.Node)
+	}
+
+	o.notef("%s: removing node %s, which is down", r.entry.SSH, r.entry.Node)
+	if err := o.api.RemoveNode(ctx, r.entry.Node); client.CodeOf(err) != fsm.NotFound {
+		return err
+	}
+	return nil
 }
 
 // shutOut stops a machine whose node is no member any more, and closes the other machines' networks to it.

@@ -4,6 +4,7 @@ set -eu
 trap '' HUP PIPE
 umask 077
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
+unset LANGUAGE # by which ufw would translate its status
 cd /
 
 binary=/usr/local/bin/paceline
@@ -169,6 +170,12 @@ step_token() { cli token create "$1" --role admin -o json; }
 
 # step_retire HAS-LEFT keeps the data directory and the settings. The claim goes last, so that a second run continues.
 step_retire() {
+	# A node that has left stops its instances and exits. After an early SIGTERM, they would keep running.
+	for _ in $(seq 90); do
+		[ "$1" = true ] && systemctl is-active --quiet paceline || break
+		sleep 1
+	done
+
 	if [ -e $unit ]; then
 		quietly systemctl disable --now paceline
 		systemctl kill paceline 2>/dev/null || true

@@ -37,14 +37,26 @@ func (o *Operator) Upgrade(ctx context.Context, login *logins.Login, r UpgradeRe
 		return nil, unchanged(err)
 	}
 
+	// A rollback begins where the upgrade has stopped, because each switch waits for a quorum of the other nodes.
+	outdated, verb := filter(all, (*machine).isOutdated), "upgrading"
+	if r.RollBack {
+		slices.Reverse(outdated)
+		verb = "rolling back"
+	}
+
 	// Stopped nodes come first, because the others wait for a quorum. None of them can be ready until enough have started.
-	outdated := filter(all, (*machine).isOutdated)
 	stopped := filter(outdated, func(m *machine) bool { return !m.isRunning })
-	for k, m := range slices.Concat(stopped, filter(outdated, func(m *machine) bool { return m.isRunning })) {
-		o.notef("%s: upgrading node %s from %s to %s", m.target, m.node, m.version, version)
+	order := slices.Concat(stopped, filter(outdated, func(m *machine) bool { return m.isRunning }))
+	for k, m := range order {
+		mustBeHealthy := func(other *machine) bool {
+			awaitsRollback := r.RollBack && slices.Contains(order[k+1:], other)
+			return other.isRunning && !awaitsRollback
+		}
+
+		o.notef("%s: %s node %s from %s to %s", m.target, verb, m.node, m.version, version)
 		err := m.switchBinary(ctx, r)
 		if err == nil && k >= len(stopped)-1 {
-			err = o.awaitHealth(ctx, login, m, all)
+			err = o.awaitHealth(ctx, login, m, filter(all, mustBeHealthy))
 		}
 		if err != nil {
 			return nil, adviseRollback(ctx, err, login.Name, all, r)
@@ -76,7 +88,7 @@ func (o *Operator) prepareUpgrade(ctx context.Context, login *logins.Login, all 
 	for _, member := range status.Members {
 		isKnown := slices.ContainsFunc(all, func(m *machine) bool { return m.node == member.Name })
 		switch {
-		case isKnown || member.Status == "left":
+		case isKnown:
 		case pools[member.Name] != "":
 			o.notef("note: node %s belongs to pool %s, and keeps its version until it is replaced", member.Name, pools[member.Name])
 		default:
@@ -189,9 +201,8 @@ func (m *machine) switchBinary(ctx context.Context, r UpgradeRequest) error {
 	return nil
 }
 
-// awaitHealth waits until an upgraded node is ready, and until the cluster reports it and all other running nodes as healthy.
-func (o *Operator) awaitHealth(ctx context.Context, login *logins.Login, upgraded *machine, all []*machine) error {
-	running := filter(all, func(m *machine) bool { return m.isRunning })
+// awaitHealth waits until an upgraded node is ready, and until the cluster reports some machines' nodes as healthy.
+func (o *Operator) awaitHealth(ctx context.Context, login *logins.Login, upgraded *machine, watched []*machine) error {
 	return await(ctx, "node "+upgraded.node+" has not come back healthy", func() error {
 		if err := upgraded.run(ctx, "ready"); err != nil {
 			return err
@@ -201,7 +212,7 @@ func (o *Operator) awaitHealth(ctx context.Context, login *logins.Login, upgrade
 		if err != nil {
 			return err
 		}
-		return checkHealth(status, running)
+		return checkHealth(status, watched)
 	})
 }
 

@@ -55,7 +55,7 @@ type host struct {
 	PreviousLevel               int
 	Programs, UFWRules          []string
 	Network                     *privatenet.Network
-	HasUnit, HasData            bool
+	HasUnit, HasData, HasLeft   bool
 	ClusterID, Node             string
 	address, name               string
 	platform, kernel, listeners string
@@ -287,7 +287,10 @@ func (w *world) step(h *host, input []byte, step string, args []string) (string,
 		c.Tokens = append(c.Tokens, "token-"+args[0])
 		return fmt.Sprintf(`{"token":"token-%s"}`, args[0]), nil
 	case "retire":
-		h.Running, h.Settings, h.Claim, h.HasUnit, h.Network = "", "", "", false, nil
+		h.Running, h.Settings, h.Claim, h.HasUnit = "", "", "", false
+		if args[0] == "true" {
+			h.Network = nil
+		}
 	case "keep":
 		h.Previous = h.Running
 		h.PreviousLevel, _ = strconv.Atoi(args[0])
@@ -332,7 +335,7 @@ func (w *world) facts(h *host) string {
 		values["data"] = "keys"
 	}
 	if c := w.clusterOf(h); c != nil {
-		values["identity"] = fmt.Sprintf(`{"cluster":%q,"level":%d}`, c.ID, c.Level)
+		values["identity"] = fmt.Sprintf(`{"cluster":%q,"level":%d,"left":%t}`, c.ID, c.Level, h.HasLeft)
 	}
 	if h.Network != nil {
 		values["network"] = encode(h.Network)
@@ -457,6 +460,11 @@ func (w *world) switchBinary(h *host) error {
 	if versionOf(staged) == h.refuses {
 		return errors.New("the new binary cannot start")
 	}
+	for _, other := range w.hosts {
+		if other != h && h.Running != "" && other.Running != "" && versionOf(other.Running) == other.breaks {
+			return errors.New("the other nodes have no quorum")
+		}
+	}
 	h.Installed, h.Running = staged, staged
 	w.switches = append(w.switches, h.Node)
 
@@ -515,9 +523,15 @@ func (a fakeAPI) Cluster(context.Context, ...client.Option) (*client.ClusterStat
 	return status, a.w.call(func() error {
 		status.ID, status.Name, status.FeatureLevel = a.c.ID, a.c.Name, a.c.Level
 		for _, node := range a.c.Nodes {
-			member := client.Member{Name: node, Status: "dead"}
-			if a.hostOf(node).Running != "" {
-				member.Status = "alive"
+			h, member := a.hostOf(node), client.Member{Name: node, Status: "alive"}
+			switch {
+			case h.Running == "" && h.sshError == "":
+				member.Status = "left" // as after systemctl stop
+			case h.Running == "":
+				member.Status = "dead"
+			case versionOf(h.Running) == h.breaks:
+				member.Problem = "is behind"
+			default:
 				status.Quorum.Healthy++
 			}
 			status.Members = append(status.Members, member)
@@ -571,7 +585,8 @@ func (a fakeAPI) RemoveNode(_ context.Context, node string, _ ...client.Option) 
 func (a fakeAPI) DrainAndLeave(_ context.Context, node string) error {
 	return a.w.call(func() error {
 		if a.c.leaveError == nil {
-			a.hostOf(node).Running = ""
+			h := a.hostOf(node)
+			h.Running, h.HasLeft = "", true
 			a.c.Nodes = slices.DeleteFunc(a.c.Nodes, func(name string) bool { return name == node })
 		}
 		return a.c.leaveError
