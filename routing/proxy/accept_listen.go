@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"net"
+	"net/netip"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
@@ -71,7 +72,21 @@ func (s *ports) openFixed() error {
 		}
 		s.fixed[want.kind] = &listener{p: s.p, l: nl, endpoint: at}
 	}
+
+	s.lentPort = lentPort(s.fixedAddr(kindHTTP), s.fixedAddr(kindPublic))
 	return nil
+}
+
+// lentPort returns the port of the HTTP listener if a service could not open it at the traffic address, and otherwise 0.
+// So a service at a private traffic address stays off an HTTP listener at another address.
+func lentPort(httpAddr, trafficAddr string) int {
+	plain, _ := netip.ParseAddrPort(httpAddr)
+	traffic, _ := netip.ParseAddrPort(trafficAddr)
+	overlaps := plain.Addr() == traffic.Addr() || plain.Addr().IsUnspecified() || traffic.Addr().IsUnspecified()
+	if !traffic.IsValid() || !overlaps {
+		return 0
+	}
+	return int(plain.Port())
 }
 
 func fixedListenError(kind listenerKind, addr string, err error) error {

@@ -20,6 +20,8 @@ type ports struct {
 	p        *Proxy
 	fixed    map[listenerKind]*listener // those that the configuration names; constant after New
 	loopback netip.Addr                 // [Config].InternalAddr
+	// lentPort is the port of the HTTP listener if it also serves the services that name that port, or else 0. It is constant after New.
+	lentPort int
 
 	mu       sync.Mutex
 	open     map[endpoint]*listener // the services' own and internal ports
@@ -75,6 +77,9 @@ func (s *ports) wanted(pl *plan) map[endpoint]bool {
 	wanted := map[endpoint]bool{}
 	if s.p.cfg.Addr != "" {
 		for _, own := range pl.routes.Ports() {
+			if own.Port == s.lentPort && own.Protocol == fsm.ProtocolHTTP {
+				continue
+			}
 			wanted[endpoint{kind: kindPublic, port: own.Port, protocol: own.Protocol}] = true
 		}
 	}

@@ -57,6 +57,8 @@ func hasAmbiguousParameter(path []byte) bool {
 func (c *party) publicGroup(pl *plan, host, path []byte) (group string) {
 	if c.at.kind == kindPublic {
 		group, _ = pl.routes.HTTP(c.at.port, host, path)
+	} else if c.at.kind == kindHTTP {
+		group, _ = c.plainGroup(pl, host, path)
 	} else if tlsHost := pl.routes.TLSHost(host); tlsHost != nil {
 		group, _ = tlsHost.Group(path)
 	}

@@ -113,12 +113,19 @@ func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem.Response) (
 	if token, is := challengeToken(req); is && c.p.answerChallenge(req, token, own) {
 		return "", false
 	}
+	return c.plainGroup(pl, req.Host, req.Path)
+}
 
-	host := pl.routes.TLSHost(req.Host)
-	if host == nil {
-		return "", false
+// plainGroup returns the group of a host and path on the HTTP listener. A host with HTTPS belongs only to its own services.
+// Any other host may reach the services that name the listener's port.
+func (c *party) plainGroup(pl *plan, host, path []byte) (group string, ok bool) {
+	if tlsHost := pl.routes.TLSHost(host); tlsHost != nil {
+		return tlsHost.Group(path)
 	}
-	return host.Group(req.Path)
+	if port := c.p.ports.lentPort; port != 0 {
+		return pl.routes.HTTP(port, host, path)
+	}
+	return "", false
 }
 
 // isForwardedTLS reports whether a trusted proxy says, in either form, that its client speaks TLS.

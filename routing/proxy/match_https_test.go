@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"syscall"
 	"testing"
@@ -161,6 +162,26 @@ func TestHTTPListener(t *testing.T) {
 	}
 	s.awaitCount("acme_challenges_total", "http-01", 2)
 	s.awaitCount("https_redirects_total", "", 12)
+}
+
+func TestTheHTTPListenerServesTheServicesThatNameItsPort(t *testing.T) {
+	s := newSite(t, secure("a.test"))
+	port := int(netip.MustParseAddrPort(s.p.HTTPAddr()).Port())
+	s.service("shared", fsm.Service{PathPrefix: "/shared"})
+	s.service("plain", fsm.Service{Listeners: []fsm.Listener{{Port: port}}, PathPrefix: "/plain"})
+
+	for request, want := range map[string]int{
+		getAt("other.example", "/plain"):  http.StatusServiceUnavailable, // it has no instance
+		getAt("other.example", "/shared"): http.StatusNotFound,
+		getAt("a.test", "/plain"):         http.StatusPermanentRedirect,
+	} {
+		if r := dial(t, s.p.HTTPAddr()).ask(request); r.StatusCode != want {
+			t.Errorf("%q: got %d, want %d", request, r.StatusCode, want)
+		}
+	}
+	if problems := s.p.PortErrors(); len(problems) > 0 {
+		t.Errorf("the proxy has tried to open the port again: %v", problems)
+	}
 }
 
 func TestNoPortServesASiteInPlainText(t *testing.T) {

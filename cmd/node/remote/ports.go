@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -197,6 +199,10 @@ func (p *Ports) checkPorts(ctx context.Context, r reservations, g *fsm.Group) er
 	uses := p.usesOfPorts(ctx, ports)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
+			if isLent(p.cluster.State(), node, g.Service, port) {
+				continue
+			}
+
 			own := uses[node][port].Own
 			isReserved, err := r.reserves(ctx, own)
 			if err != nil {
@@ -209,6 +215,13 @@ func (p *Ports) checkPorts(ctx context.Context, r reservations, g *fsm.Group) er
 		}
 	}
 	return nil
+}
+
+// isLent reports whether a node's HTTP listener serves a port of a service. Nodes before [fsm.LevelDefaults] keep that port to themselves.
+func isLent(s *fsm.State, node string, service *fsm.Service, port int) bool {
+	n, exists := s.Nodes.Get(node)
+	isHTTP := func(l fsm.Listener) bool { return l.Port == port && l.Protocol != fsm.ProtocolTCP }
+	return exists && s.Level() >= fsm.LevelDefaults && strings.HasSuffix(n.HTTP, ":"+strconv.Itoa(port)) && slices.ContainsFunc(service.Listeners, isHTTP)
 }
 
 // checkInternalPort refuses an internal service on a port that a node uses itself, unless the group has that port
