@@ -277,6 +277,17 @@ func (c *Client) GetNode(ctx context.Context, name string, opts ...Option) (*fsm
 	return c.get[fsm.Node](ctx, path("nodes", name), opts)
 }
 
+// Interpreters says which programs for scripts, such as python3 and node, the nodes have.
+type Interpreters struct {
+	// Nodes has, for each node that has responded, whether its processes find each well-known interpreter in their default PATH.
+	Nodes map[string]map[string]bool `json:"nodes,omitempty"`
+}
+
+// Interpreters asks all nodes for their interpreters.
+func (c *Client) Interpreters(ctx context.Context, opts ...Option) (*Interpreters, error) {
+	return c.get[Interpreters](ctx, path("interpreters"), opts)
+}
+
 // DrainNode moves the instances of a node elsewhere and places none there.
 func (c *Client) DrainNode(ctx context.Context, name string, req DrainRequest, opts ...Option) (*fsm.Node, error) {
 	return c.exchange[fsm.Node](ctx, http.MethodPost, path("nodes", name, "drain"), req, opts)

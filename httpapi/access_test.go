@@ -60,7 +60,7 @@ var access = map[string]httpapi.Access{
 	"preview-drain":       httpapi.Operator, "list-instance-checks": httpapi.Viewer,
 	"list-node-usage": httpapi.Viewer, "list-instance-usage": httpapi.Viewer, "list-keyspace-usage": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
-	"get-node-metrics": httpapi.Viewer, "acknowledge-loss": httpapi.Admin,
+	"get-node-metrics": httpapi.Viewer, "list-interpreters": httpapi.Viewer, "acknowledge-loss": httpapi.Admin,
 	"list-set-aside": httpapi.Admin, "diff-set-aside": httpapi.Admin, "acknowledge-set-aside": httpapi.Admin, "delete-set-aside": httpapi.Admin,
 	"get-drain-status": httpapi.Operator, "leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
 	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,

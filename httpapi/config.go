@@ -53,6 +53,8 @@ type Config struct {
 	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
 	// Actual says what keeps a group below its desired size; nil explains only the desired size.
 	Actual func(s *fsm.State, group string) (policy.Actual, error)
+	// Interpreters returns [client.Interpreters.Nodes]; nil reports no node.
+	Interpreters func(ctx context.Context) map[string]map[string]bool
 	// NodeMetrics returns the metrics of any node, in Prometheus's text format; nil refuses them as unavailable.
 	NodeMetrics func(ctx context.Context, node string) ([]byte, error)
 	// Fleet previews drains and reads health checks; nil refuses them as unavailable.

@@ -75,6 +75,7 @@ func newTopics(cfg Config, core *api.Server, startIndex uint64) *topics {
 	t.cluster = clusterapi.New(clusterapi.Deps{
 		Membership: cfg.Cluster, Status: cfg.Status, LostSecrets: t.secrets.LostSecrets, Explain: explainOf(cfg), Evidence: evidenceOf(cfg),
 		AskToLeave: cfg.AskToLeave, AcknowledgeLoss: cfg.AcknowledgeLoss, Fleet: cfg.Fleet, NodeMetrics: cfg.NodeMetrics,
+		Interpreters:             cfg.Interpreters,
 		AcknowledgeSecondCluster: cfg.AcknowledgeSecondCluster,
 	})
 	t.deploys = deployapi.New(deployapi.Deps{

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/routing/portstream"
 	"github.com/pacelinehq/paceline/scaling/drain"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
 // remotes are the questions that this node asks other nodes, and responds to.
@@ -79,6 +80,7 @@ func (r *remotes) supply(c *httpapi.Config, members *cluster.Cluster) {
 	c.Heartbeats = r.heartbeats
 	c.Images = r.images
 	c.InstanceUsage = r.usage.Of
+	c.Interpreters = func(ctx context.Context) map[string]map[string]bool { return remote.Interpreters(ctx, members) }
 	c.Logs = r.logs
 	c.NodeMetrics = r.metrics.Of
 	c.Output = r.output.Of
@@ -104,6 +106,8 @@ func (n *Node) serveRemotes() error {
 	if n.proxy != nil { // a nil pointer would make an interface that is not nil
 		dataPlane, ports = n.proxy, n.internal
 	}
+
+	remote.ServeInterpreters(n.cluster, process.Interpreters)
 
 	r := &n.remote
 	r.consoles = remote.NewConsoles(n.cfg.Name, n.cluster, n.agent, n.reg)

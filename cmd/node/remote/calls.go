@@ -109,6 +109,8 @@ var (
 	callAcknowledge = rpc.Call[rpc.None, int]{Name: "acknowledge-losses", Timeout: 5 * time.Second}
 	// callMetrics returns a node's metrics in Prometheus's text format.
 	callMetrics = rpc.Call[rpc.None, []byte]{Name: "metrics", Timeout: 5 * time.Second}
+	// callInterpreters returns, for each well-known interpreter, whether a node has it.
+	callInterpreters = rpc.Call[rpc.None, map[string]bool]{Name: "interpreters", Timeout: 2 * time.Second}
 	// callVolumes lists the directories of volumes on a node's disk.
 	callVolumes = rpc.Call[rpc.None, client.NodeVolumes]{Name: "volumes", Timeout: 2 * time.Second}
 	// callSyncVolumes has a node sync the volumes into which a dump was loaded.

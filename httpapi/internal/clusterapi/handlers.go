@@ -28,6 +28,7 @@ type Deps struct {
 	AcknowledgeSecondCluster func() bool
 	Fleet                    Fleet
 	NodeMetrics              func(ctx context.Context, node string) ([]byte, error)
+	Interpreters             func(ctx context.Context) map[string]map[string]bool
 }
 
 // Handlers serves the routes of this package.
@@ -48,6 +49,9 @@ func New(deps Deps) *Handlers {
 	}
 	if deps.NodeMetrics == nil {
 		deps.NodeMetrics = noNodeMetrics
+	}
+	if deps.Interpreters == nil {
+		deps.Interpreters = func(context.Context) map[string]map[string]bool { return nil }
 	}
 	return &Handlers{deps: deps}
 }

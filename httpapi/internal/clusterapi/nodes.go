@@ -23,6 +23,8 @@ func (h *Handlers) NodeRoutes() []*api.Route {
 			Access: api.Viewer, Read: true, Answer: fsm.Node{}, ETag: api.ETagOfRow, Handle: getNode},
 		{ID: "get-node-metrics", Method: http.MethodGet, Path: one + "/metrics", Tag: tag, Summary: "Get a node's Prometheus metrics through any node",
 			Access: api.Viewer, Read: true, Produces: "text/plain", Handle: h.getNodeMetrics},
+		{ID: "list-interpreters", Method: http.MethodGet, Path: "/v1/interpreters", Tag: tag, Summary: "List the well-known interpreters that each node has or lacks",
+			Access: api.Viewer, Answer: client.Interpreters{}, Handle: h.listInterpreters},
 		{ID: "drain-node", Method: http.MethodPost, Path: one + "/drain", Tag: tag, Summary: "Move a node's instances elsewhere and stop placing new ones on it",
 			Access: api.Operator, Write: true, Body: client.DrainRequest{}, BodyOptional: true, Answer: fsm.Node{}, Target: nodeTarget, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: drainNode(true)},
 		{ID: "preview-drain", Method: http.MethodGet, Path: one + "/drain", Tag: tag, Summary: "Preview a drain: what would move where, and what could not be placed",
@@ -50,6 +52,10 @@ func listNodes(c *api.Call) error {
 		return err
 	}
 	return api.ListPage(c, p, s.Nodes.From(p.FirstKey()), nil, nil)
+}
+
+func (h *Handlers) listInterpreters(c *api.Call) error {
+	return c.JSON(http.StatusOK, client.Interpreters{Nodes: h.deps.Interpreters(c.Ctx)})
 }
 
 func findNode(c *api.Call, s *fsm.State) (*fsm.Node, error) {

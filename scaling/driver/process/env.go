@@ -44,7 +44,7 @@ func homeOf(dir string) string {
 // environment is in it, so that no credential leaks into what users run.
 func environment(s driver.Spec, address, dir, home, temp, api string) []string {
 	env := map[string]string{
-		"PATH":   "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"PATH":   defaultPath,
 		"HOME":   home,
 		"TMPDIR": temp,
 		"LANG":   "C.UTF-8",
