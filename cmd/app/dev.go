@@ -82,7 +82,7 @@ A save restarts only the program: durable keys stay, new requests wait, and runn
 program fails, requests get 503 with its error until the next save. It watches what a deploy uploads, a
 build's sources and .env, but not *.log, hidden folders, node_modules, vendor, venv, or files in
 .pacelinewatchignore. A data file that the program keeps writing is named, and no longer watched. There is one
-node and one instance, and nothing times out. The file's HTTPS, access rules, checks, links and volumes do not apply.
+node and one instance, and nothing times out. Links and crons work; the file's HTTPS, access rules, checks and volumes do not.
 
 To debug, start the program yourself, and pass its port with --attach. It may wait at a breakpoint for hours.
 A program with durable keys needs turns for that.

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -49,4 +50,19 @@ func Restarts(writes ...Write) (count int) {
 func CheckTurns(secret string, next http.Handler) (check http.Handler, childSecret string) {
 	childSecret = newTurnSecret()
 	return checkTurns(secret, childSecret, next), childSecret
+}
+
+// RunCrons starts the program's crons until ctx ends.
+func (p *Program) RunCrons(ctx context.Context) { p.runCrons(ctx) }
+
+// RunFirstCron runs the first cron once, and returns how it has ended.
+func (p *Program) RunFirstCron(ctx context.Context, c Cluster) error {
+	p.cluster = c
+	return p.runCron(ctx, p.loaded.Load(), p.loaded.Load().crons[0], time.Now())
+}
+
+// ServeLinks opens the program's port for links.
+func (p *Program) ServeLinks(c Cluster) (stop func(), err error) {
+	p.cluster = c
+	return p.serveLinks()
 }

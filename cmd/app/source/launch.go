@@ -185,6 +185,8 @@ func (l *launch) variablesOf(i *instance) map[string]string {
 		"PACELINE_API": "http://" + c.API, "PACELINE_DIR": filepath.Join(c.Scratch, workDir), tokenVariable: i.token,
 		"PACELINE_ADDRESS": l.address,
 	}
+	links, _ := l.driver.programs.linkVariables(l.project)
+	maps.Copy(variables, links)
 	if l.project.group.Service.IsDurable() {
 		variables[durablekeys.StateVariable] = "http://" + c.Keys + durablekeys.StatePrefix
 		variables[durablekeys.ServiceVariable] = "http://" + c.Keys + durablekeys.ServicePrefix

@@ -58,8 +58,10 @@ type Program struct {
 	driver   *relayDriver
 	ports    *driver.Ports
 	address  string
-	retries  retries
-	spoilt   spoiltStarts
+	// linkAddress is where linked programs reach this one.
+	linkAddress string
+	retries     retries
+	spoilt      spoiltStarts
 	// loaded is the project whose settings the cluster has, or gets first.
 	loaded atomic.Pointer[project]
 
@@ -351,6 +353,9 @@ func (p *Program) apply(ctx context.Context, req client.ApplyRequest) error {
 func (p *Program) notesOn(project *project) (notes []string) {
 	if omitted := abridge(project.omissions()); omitted != "" {
 		notes = append(notes, "dev leaves out "+omitted+"; the program gets the variables of your shell")
+	}
+	if _, others := p.driver.programs.linkVariables(project); len(others) > 0 {
+		notes = append(notes, "dev runs no internal service "+abridge(others)+"; add its folder to the command, or set the link's variables in your shell")
 	}
 	if s := project.group.Service; s != nil && s.RouteByShard != nil && strings.EqualFold(s.RouteByShard.Key, "header:Host") {
 		notes = append(notes, "the keys are host names; use NAME."+p.ownHost()+", or accept others with --allow-host")

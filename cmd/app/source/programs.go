@@ -197,9 +197,20 @@ func (all *Programs) Run(ctx context.Context, c Cluster) error {
 		return problems
 	}
 
+	for _, p := range all.list { // a save can make any service internal
+		stop, err := p.serveLinks()
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+
 	var running async.Group
 	for _, p := range all.list {
 		running.Go(func() { p.run(ctx) })
+		if p.options.Attach == 0 {
+			running.Go(func() { p.runCrons(ctx) })
+		}
 	}
 	running.Wait()
 	return nil

@@ -37,6 +37,7 @@ type project struct {
 	template  fsm.Template
 	group     fsm.Group
 	keyspaces []client.Description
+	crons     []cron
 	// groups names all programs of the file, and others its remaining documents.
 	groups, others []string
 	// env has the variables of the file .env.
@@ -92,7 +93,7 @@ func (p *project) locate(path string) error {
 	return nil
 }
 
-// adopt takes a group whose template has a local artifact, that template, and the keyspaces.
+// adopt takes a group whose template has a local artifact, that template, its crons, and the keyspaces.
 func (p *project) adopt(items []filecmd.Item, name string) error {
 	pairs, err := localPairs(p.settings, items)
 	if err != nil {
@@ -116,6 +117,11 @@ func (p *project) adopt(items []filecmd.Item, name string) error {
 		isProgram := slices.ContainsFunc(pairs, func(pair localPair) bool { return i.Origin == pair.template.Origin || i.Origin == pair.group.Origin })
 		switch {
 		case isProgram:
+		case i.Kind == fsm.KindCron && i.Names[0] == p.group.Name:
+			if err := p.addCron(i); err != nil {
+				return err
+			}
+		case i.Kind == fsm.KindCron && slices.Contains(p.groups, i.Names[0]): // its own program runs it
 		case i.Kind == fsm.KindKeyspace:
 			fields, err := i.Fields.JSON()
 			if err != nil {

@@ -84,7 +84,6 @@ func (p *project) omissions() (names []string) {
 		name  string
 		isSet bool
 	}{
-		{"links", len(t.Links) > 0},
 		{"volumes", len(t.Volumes) > 0},
 		{"runFirst", t.RunFirst != nil},
 		{"networking.port", t.NodePort() != 0},
