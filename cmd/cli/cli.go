@@ -118,6 +118,8 @@ type Options struct {
 	OmitVerbs bool
 	// RunningDevs returns the API addresses of the user's running `paceline dev` processes; nil for none.
 	RunningDevs func() []string
+	// Resolver looks up host names; that of the system when nil.
+	Resolver command.Resolver
 }
 
 // New returns the root command with the commands that need only the API. The caller may add others; [Run] executes it.
@@ -130,6 +132,9 @@ func New(o Options) *cobra.Command {
 	}
 	env := command.NewEnv(o.In, output.New(o.Out, o.Err, o.Env, o.Now), o.Env, o.Version)
 	env.Cluster.RunningDevs = o.RunningDevs
+	if o.Resolver != nil {
+		env.Resolver = o.Resolver
+	}
 
 	root := newRoot(env)
 	root.SetIn(o.In)

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4")                       // a script that waits must not keep the others from running
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
-			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test", Args: os.Args[1:]})
+			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test", Args: os.Args[1:], Resolver: zone{}})
 			os.Exit(cli.Run(context.Background(), root, os.Args[1:]))
 		},
 	})
@@ -90,7 +90,7 @@ func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 
 		"advance": advance, "rolling": rolling, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
 		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode, "othercluster": otherCluster,
-		"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned,
+		"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned, "webnodes": webNodes,
 	}
 }
 
@@ -125,6 +125,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		}
+		config.Interpreters = someInterpreters
 		config.AccessLogs = someRequests()
 		config.ShardLoads = someShardLoads{}
 		config.DurableKeys = durablekeystest.Inspector{}
@@ -287,7 +288,7 @@ func inProcess(ts *testscript.TestScript, args []string) int {
 	ts.Check(err)
 	ts.Check(os.Chdir(ts.MkAbs(".")))
 	defer func() { ts.Check(os.Chdir(back)) }()
-	root := cli.New(cli.Options{In: strings.NewReader(""), Out: ts.Stdout(), Err: ts.Stderr(), Env: ts.Getenv, Version: "test", Args: args})
+	root := cli.New(cli.Options{Resolver: zone{}, In: strings.NewReader(""), Out: ts.Stdout(), Err: ts.Stderr(), Env: ts.Getenv, Version: "test", Args: args})
 	return cli.Run(context.Background(), root, args)
 }
 

@@ -34,6 +34,8 @@ type serviceExtension struct {
 	Hosts    []string              `json:"hosts"`
 	HTTPS    bool                  `json:"https"`
 	Port     int                   `json:"port"`
+	Listen   *int                  `json:"listen"`
+	Publish  *[]int                `json:"publish"`
 	MinSize  *int                  `json:"minSize"`
 	MaxSize  *int                  `json:"maxSize"`
 	Policies map[string]fsm.Policy `json:"policies"`

@@ -20,21 +20,29 @@ func Find(o Options) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if listed := variables["COMPOSE_FILE"]; listed != "" {
-		return strings.Split(listed, cmp.Or(variables["COMPOSE_PATH_SEPARATOR"], string(os.PathListSeparator))), nil
+	if listed := listedFiles(variables); listed != nil {
+		return listed, nil
 	}
 
-	if file := defaultFileIn("."); file != "" {
+	if file := FileIn("."); file != "" {
 		return []string{file}, nil
 	}
 	dir, err := os.Getwd()
 	for err == nil && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
-		if file := defaultFileIn(dir); file != "" {
+		if file := FileIn(dir); file != "" {
 			return []string{file}, nil
 		}
 	}
 	return nil, err
+}
+
+// listedFiles returns the files in COMPOSE_FILE, or nil.
+func listedFiles(variables types.Mapping) []string {
+	if variables["COMPOSE_FILE"] == "" {
+		return nil
+	}
+	return strings.Split(variables["COMPOSE_FILE"], cmp.Or(variables["COMPOSE_PATH_SEPARATOR"], string(os.PathListSeparator)))
 }
 
 // workingVariables returns the variables of the shell, and of the env files or the working directory's .env.
@@ -51,8 +59,8 @@ func workingVariables(o Options) (types.Mapping, error) {
 	return p.variables, r.readVariables(o)
 }
 
-// defaultFileIn returns the path of a directory's Compose file, or "".
-func defaultFileIn(dir string) string {
+// FileIn returns the path of a directory's Compose file, or "".
+func FileIn(dir string) string {
 	for _, name := range defaultNames {
 		path := filepath.Join(dir, name)
 		if _, err := os.Stat(path); err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/yamledit"
 )
 
 // Options say which project to load.
@@ -32,6 +33,8 @@ type Options struct {
 	Environment map[string]string
 	// Selection is nil for plan, apply and convert.
 	Selection *Selection
+	// Drafts take the place of files.
+	Drafts yamledit.Drafts
 }
 
 // Project is everything that [Translate] needs to know of the user's files.
@@ -41,6 +44,7 @@ type Project struct {
 	// Dir is the directory of the first file, without links. No other is read.
 	Dir string
 
+	options   Options
 	model     *types.Project
 	keys      []usedKey
 	documents documents
@@ -90,7 +94,7 @@ func load(ctx context.Context, o Options) (*Project, error) {
 		return nil, errReading(first.File, err)
 	}
 
-	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}, fallbacks: map[string]bool{}, supplied: map[string]bool{}}
+	p := &Project{Dir: dir, options: o, file: first, variables: types.Mapping{}, paths: map[string]localPath{}, fallbacks: map[string]bool{}, supplied: map[string]bool{}}
 	r := &reader{project: p, shownDir: filepath.Dir(first.File), variables: p.variables, visited: map[visit]bool{}}
 	defer p.listen()()
 
@@ -104,11 +108,12 @@ func load(ctx context.Context, o Options) (*Project, error) {
 
 	details := types.ConfigDetails{WorkingDir: dir, Environment: r.variables}
 	for _, file := range o.Files {
+		before := len(p.documents)
 		text, err := r.readFile(file, fileRole{base: dir})
 		if err != nil {
 			return nil, err
 		}
-		if text != nil {
+		if len(p.documents) > before {
 			details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: text})
 		}
 	}

@@ -51,9 +51,17 @@ type servicePorts struct {
 func (t *translation) setPorts(s *service) {
 	ports := t.readPorts(s)
 	route, main := t.routeHosts(s, ports.declared)
+	isRouted := route != nil
 	for _, m := range ports.public {
-		if len(s.extension.Hosts) > 0 && m.target == main { // or it would be a way around HTTPS
+		switch chosen := s.extension.Publish; {
+		case len(s.extension.Hosts) > 0 && m.target == main: // or it would be a way around HTTPS
 			t.note(m.at, "port %d is not published: x-paceline.hosts takes its place", m.published)
+			continue
+		case isRouted && m.target == main:
+			t.note(m.at, "port %d is not published: x-paceline.listen takes its place", m.published)
+			continue
+		case chosen != nil && !slices.Contains(*chosen, m.published):
+			t.note(m.at, "port %d is not published: x-paceline.publish omits it", m.published)
 			continue
 		}
 
@@ -182,10 +190,10 @@ func (t *translation) exposed(s *service, written string) (ports []int) {
 	return ports
 }
 
-// routeHosts returns the route for x-paceline.hosts, and the container's port that serves it; nil and 0 without hosts.
+// routeHosts returns the route for x-paceline.hosts or listen, and the container's port that serves it; nil and 0 without them.
 func (t *translation) routeHosts(s *service, declared []int) (route *fsm.Service, main int) {
 	own := s.extension
-	if len(own.Hosts) == 0 {
+	if len(own.Hosts) == 0 && own.Listen == nil {
 		if own.HTTPS || own.Port != 0 {
 			t.refuse(t.at(s, extensionKey), "add hosts, such as [shop.example.com]", "x-paceline.https and x-paceline.port need hosts")
 		}
@@ -203,6 +211,9 @@ func (t *translation) routeHosts(s *service, declared []int) (route *fsm.Service
 	route = &fsm.Service{}
 	for _, host := range own.Hosts {
 		route.Hosts = append(route.Hosts, strings.ToLower(host))
+	}
+	if own.Listen != nil && !own.HTTPS { // with HTTPS, port 80 redirects anyway
+		route.Listeners = slices.Compact([]fsm.Listener{{}, {Port: *own.Listen}})
 	}
 	if own.HTTPS {
 		route.HTTPS = &own.httpsSettings
@@ -223,6 +234,9 @@ func (t *translation) checkPublishedPorts() {
 			continue
 		}
 		for _, port := range s.group.Service.NodePorts() {
+			if listen := s.extension.Listen; listen != nil && *listen == port { // HTTP services share a port
+				continue
+			}
 			if holder := holders[port]; holder != "" {
 				t.refuse(t.at(s, "ports", strconv.Itoa(port)), "remove it, or publish another port", "service %s cannot publish port %d, which %s needs", s.Name, port, holder)
 			}

@@ -10,7 +10,6 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
@@ -47,7 +46,7 @@ func (r *reader) readFile(path string, role fileRole) ([]byte, error) {
 		return nil, refusal(Place{File: name}, "merge some of them", "the project has more than %d Compose files", maxFiles)
 	}
 
-	text, err := textfile.ReadFile(path, yamlfile.MaxFileBytes)
+	text, err := r.project.options.Drafts.ReadFile(path)
 	if err != nil {
 		return nil, errReading(name, err)
 	}

@@ -15,13 +15,16 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/yamledit"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
 // Input reads files that the user names, standard input, and answers to prompts.
 type Input struct {
 	Stdin io.Reader
-	out   *output.Printer
+	// Drafts are the files of settings that the command is about to write. Its reads see them.
+	Drafts yamledit.Drafts
+	out    *output.Printer
 }
 
 // InputName returns the name of a file for an error, which is "standard input" for -.
@@ -78,21 +81,31 @@ func (in *Input) CanPrompt() bool {
 
 // PromptFor asks the user to type a text, and fails if the user types another one or interrupts.
 func (in *Input) PromptFor(ctx context.Context, text string) error {
-	_, _ = output.Printf(in.out.Stderr, "to confirm, type %s: ", text)
+	if line, err := in.Ask(ctx, "to confirm, type "+text+":"); err != nil || line != text {
+		return errNotConfirmed
+	}
+	return nil
+}
+
+var errNotConfirmed = errors.New("nothing was changed: not confirmed")
+
+// Ask prints a question, and returns the line that the user types. It fails if the user interrupts, or ends the input.
+func (in *Input) Ask(ctx context.Context, question string) (string, error) {
+	_, _ = output.Printf(in.out.Stderr, "%s ", question)
 	typed := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted
 		line, _ := bufio.NewReader(io.LimitReader(in.Stdin, maxConfirmation)).ReadString('\n')
-		typed <- strings.TrimSpace(line)
+		typed <- line
 	}()
 
 	select {
 	case line := <-typed:
-		if line == text {
-			return nil
+		if line != "" {
+			return strings.TrimSpace(line), nil
 		}
 	case <-ctx.Done():
 	}
-	return errors.New("nothing was changed: not confirmed")
+	return "", errNotConfirmed
 }
 
 // MaxInput bounds a value or a key that is read from a file.

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/netip"
 	"os"
 	"os/signal"
 	"slices"
@@ -22,6 +24,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/internal/input/units"
+	"github.com/pacelinehq/paceline/internal/input/yamledit"
 )
 
 // Env is what the commands of one run of the program share. A function that only prints takes Out alone.
@@ -31,16 +34,24 @@ type Env struct {
 	Cluster *Connector
 	Getenv  func(string) string
 	Version string
+	// Resolver looks up host names.
+	Resolver Resolver
+}
+
+// Resolver is the part of [net.Resolver] that commands use.
+type Resolver interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
 // NewEnv returns the environment for the commands of a version of the program.
 func NewEnv(stdin io.Reader, out *output.Printer, getenv func(string) string, version string) *Env {
 	return &Env{
-		Out:     out,
-		In:      &Input{Stdin: stdin, out: out},
-		Cluster: &Connector{out: out, getenv: getenv, userAgent: "paceline-cli/" + version},
-		Getenv:  getenv,
-		Version: version,
+		Out:      out,
+		In:       &Input{Stdin: stdin, Drafts: yamledit.Drafts{}, out: out},
+		Cluster:  &Connector{out: out, getenv: getenv, userAgent: "paceline-cli/" + version},
+		Getenv:   getenv,
+		Version:  version,
+		Resolver: net.DefaultResolver,
 	}
 }
 

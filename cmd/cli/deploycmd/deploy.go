@@ -44,6 +44,8 @@ type deployment struct {
 	imageIsUnknown bool
 	// mayLackVolume says that the nodes may refuse the image for a VOLUME that the deploy did not know of.
 	mayLackVolume bool
+	// hasHostFlag says that a folder's deploy has --host, which implies --https.
+	hasHostFlag bool
 	// isDryRun says that nothing is uploaded or written.
 	isDryRun bool
 	build    *buildFlags
@@ -59,7 +61,8 @@ func Command(env *command.Env) *cobra.Command {
 	var reason *string
 	var detach, dryRun *bool
 	cmd = env.Verb("deploy [GROUP] [PATH]", "Upload a program and roll it out, rolling back if it fails",
-		"paceline deploy                                  # this folder, with its paceline.yaml\n"+
+		"paceline deploy                                  # this folder: its paceline.yaml, compose.yaml or Dockerfile\n"+
+			"paceline deploy --host shop.example.com          # the same, with HTTPS; saves the host\n"+
 			"paceline deploy ./cart --dry-run                 # the plan for another folder\n"+
 			"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
 			"paceline deploy web ./build/web                  # new version, same settings\n"+
@@ -124,9 +127,13 @@ func Command(env *command.Env) *cobra.Command {
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error { return prepareFolder(env, args) }
 	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
 
-Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
-in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
-asks before it removes a route, a protection, a variable or a secret. Of the flags below, it accepts
+Without GROUP, it deploys the current folder, or one such as ./cart: its paceline.yaml, or else its compose.yaml,
+which it writes for a Dockerfile. It builds, shows the plan, applies that file, and prints the URL. Settings that the
+file omits are reset, but it asks before it removes a route, a protection, a variable or a secret.
+
+For a folder, --host sets up the route and HTTPS, and names missing DNS records; a new folder without one gets port 80.
+It asks once for the CA's terms, and which Compose service and ports are public; --accept-terms, --service,
+--container-port and --publish answer instead. Hosts and ports are saved in the folder. Of the other flags, it accepts
 only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
 
 With GROUP, the settings come from the flags, and paceline.yaml is ignored.
@@ -163,6 +170,7 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	cmd.Flags().String("plan", "", "for a folder, deploy only the plan with this `hash`, and ask nothing; exit with code 5 if the changes would differ")
 	follow.WaitWatchFlag(cmd)
 	httpsWaitFlag(cmd)
+	setupFlags(cmd)
 	command.GroupFlags(cmd, spec.DeployFlagGroups)
 	return env.Complete(cmd, command.GroupNames)
 }

@@ -15,14 +15,19 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/filecmd"
 	"github.com/pacelinehq/paceline/cmd/cli/groupcmd"
+	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // devDriver is the driver of a group that `paceline dev PATH` runs from its source.
 const devDriver = "dev"
 
-// folderFlags are the command's own flags that set nothing in a template or a group, and so apply to a folder too.
-var folderFlags = []string{"adopt-data", "change-volumes", "detach", "dry-run", "https-wait", "plan", "wait-watch"}
+var (
+	// folderFlags are the flags that apply to a folder too: they set nothing in a template or a group, or [setup] saves them.
+	folderFlags = []string{"adopt-data", "change-volumes", "container-port", "detach", "dry-run", "host", "https-wait", "plan", "wait-watch"}
+	// onlyFolderFlags are the other flags of [setup].
+	onlyFolderFlags = []string{"accept-terms", "publish", "service"}
+)
 
 // folderOf returns the folder that the arguments name; "" if they name a group.
 func folderOf(args []string) string {
@@ -39,11 +44,14 @@ func folderOf(args []string) string {
 func checkForm(cmd *cobra.Command, args []string) error {
 	dir := folderOf(args)
 	plan := cmd.Flags().Lookup("plan")
+	misplaced := slices.IndexFunc(onlyFolderFlags, cmd.Flags().Changed)
 	switch {
 	case len(args) > 2:
 		return exit.Usagef("unexpected argument %q", args[2])
 	case dir == "" && plan.Changed:
 		return exit.Usagef("--plan is for the deploy of a folder, which names no group").WithHint("to see the changes of this deploy, use --dry-run")
+	case dir == "" && misplaced >= 0:
+		return exit.Usagef("--%s is for the deploy of a folder, which names no group", onlyFolderFlags[misplaced])
 	case dir == "":
 		return nil
 	case plan.Changed && plan.Value.String() == "": // an unset variable must not switch the check off
@@ -52,8 +60,8 @@ func checkForm(cmd *cobra.Command, args []string) error {
 
 	var err error
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && !slices.Contains(folderFlags, f.Name) {
-			err = cmp.Or(err, errSettingsFlag(f, filepath.Join(dir, filecmd.SettingsFile)))
+		if f.Changed && !slices.Contains(slices.Concat(folderFlags, onlyFolderFlags), f.Name) {
+			err = cmp.Or(err, errSettingsFlag(f, dir))
 		}
 	})
 	return err
@@ -65,8 +73,8 @@ func prepareFolder(env *command.Env, args []string) error {
 	switch {
 	case dir == "":
 		return nil
-	case !filecmd.HasSettings(dir):
-		return exit.Usagef("no group is named, and %s does not exist", filepath.Join(dir, filecmd.SettingsFile)).
+	case !filecmd.HasSettings(dir) && compose.FileIn(dir) == "" && !hasOnlyDockerfile(dir):
+		return exit.Usagef("no group is named, and the folder has no %s, %s or %s", filecmd.SettingsFile, filecmd.ComposeFile, dockerfile).
 			WithHint("name a folder that has one, as in paceline deploy ./cart; or a group and its program, as in paceline deploy web . --route")
 	}
 
@@ -75,14 +83,23 @@ func prepareFolder(env *command.Env, args []string) error {
 }
 
 // errSettingsFlag returns the error for a flag that a folder's deploy does not accept.
-func errSettingsFlag(f *pflag.Flag, settings string) error {
+func errSettingsFlag(f *pflag.Flag, dir string) error {
+	settings := filepath.Join(dir, filecmd.SettingsFile)
+	if !filecmd.HasSettings(dir) {
+		settings = cmp.Or(compose.FileIn(dir), filepath.Join(dir, filecmd.ComposeFile))
+	}
+
 	err := exit.Usagef("--%s cannot be used here: the deploy of a folder takes all settings from %s", f.Name, settings)
 	fields := f.Annotations[exit.FieldsAnnotation]
 	switch {
 	case f.Name == "build":
-		return err.WithHint("it always runs the template's build; for a Dockerfile, use paceline deploy GROUP . --build")
+		return err.WithHint("it always builds, so omit the flag")
+	case f.Name == "https":
+		return err.WithHint("--host turns HTTPS on, so omit the flag")
 	case f.Name == "reason":
 		return err.WithHint("omit it; only paceline deploy GROUP records a reason")
+	case !filecmd.HasSettings(dir):
+		return err.WithHint("write the setting there, which the first deploy of a Dockerfile saves; see paceline docs compose")
 	case len(fields) > 0:
 		return err.WithHint("set the field " + fields[0] + " there")
 	}
@@ -93,18 +110,18 @@ func errSettingsFlag(f *pflag.Flag, settings string) error {
 func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *cobra.Command, dir string) error {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { delete(f.Annotations, exit.FieldsAnnotation) }) // so errors name fields, not flags
 
-	folder, err := filecmd.ReadFolderFor(ctx, env, c, dir)
+	s, err := newSetup(env, c, cmd, dir)
+	if err != nil {
+		return err
+	}
+	folder, err := s.run(ctx)
 	if err != nil {
 		return err
 	}
 
 	var groups []*folderGroup
-	for _, i := range folder.Items(fsm.KindGroup) {
-		g := &folderGroup{out: env.Out, c: c, name: i.Names[0]}
-		if err := g.readBefore(ctx); err != nil {
-			return err
-		}
-		groups = append(groups, g)
+	for _, name := range folder.Groups() {
+		groups = append(groups, &folderGroup{out: env.Out, c: c, name: name, before: s.groups[name], hasHostFlag: len(s.hosts) > 0})
 	}
 
 	o := folderOptions(cmd)
@@ -120,6 +137,11 @@ func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *
 
 	for _, g := range groups {
 		err = cmp.Or(err, g.conclude(ctx, cmd))
+	}
+	for _, g := range groups {
+		if g.after.Service != nil && env.Out.ForPeople() {
+			err = cmp.Or(err, g.printURL(ctx, env))
+		}
 	}
 	return err
 }
@@ -143,16 +165,6 @@ type folderGroup struct {
 	hosts []string
 }
 
-// readBefore reads the stored group, and refuses one that runs from its source.
-func (g *folderGroup) readBefore(ctx context.Context) error {
-	running, err := g.readRunning(ctx)
-	if err != nil || g.before == nil || running.Driver != devDriver {
-		return err
-	}
-	return exit.Usagef("group %s runs from its source here, because this cluster is that of paceline dev", g.name).
-		WithHint("name the cluster to deploy to: run paceline login, and unset PACELINE_ENDPOINTS")
-}
-
 // readAfter reads the group that the deploy has written, and warns of what keeps clients from it.
 func (g *folderGroup) readAfter(ctx context.Context, cmd *cobra.Command) (err error) {
 	g.after, err = g.c.GetGroup(ctx, g.name, command.Strong)
@@ -168,7 +180,7 @@ func (g *folderGroup) readAfter(ctx context.Context, cmd *cobra.Command) (err er
 // conclude says how clients reach a new group, and waits for the certificates.
 func (g *folderGroup) conclude(ctx context.Context, cmd *cobra.Command) error {
 	if g.before == nil && g.after.Service != nil && g.out.ForPeople() {
-		if err := cmp.Or(g.printAccess(ctx, g.after), groupcmd.PrintInternal(g.out, g.after), g.printCurl(ctx, g.after.Service)); err != nil {
+		if err := cmp.Or(g.printAccess(ctx, g.after), groupcmd.PrintInternal(g.out, g.after)); err != nil {
 			return err
 		}
 	}

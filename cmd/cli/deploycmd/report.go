@@ -177,7 +177,7 @@ func (d *deployment) hostsToAwait(ctx context.Context, cmd *cobra.Command, g *fs
 		old = d.before.Service
 	}
 	hasNewSource := !old.HasHTTPS() || old.HTTPS.Secret != g.Service.HTTPS.Secret
-	hasHTTPSFlag := cmd.Flags().Changed("https") || cmd.Flags().Changed("https-secret")
+	hasHTTPSFlag := cmd.Flags().Changed("https") || cmd.Flags().Changed("https-secret") || d.hasHostFlag
 
 	certs, err := trafficcmd.CertificatesOf(ctx, d.c, g.Name)
 	d.out.WarnUnchecked(err)

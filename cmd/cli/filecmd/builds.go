@@ -164,6 +164,12 @@ func (f *fileFlags) preparePrograms(ctx context.Context, env *command.Env, c *cl
 		}
 	}
 
+	if f.isFolder {
+		if err := checkInterpreters(ctx, env.Out, c, f.fleet.items); err != nil {
+			return err
+		}
+	}
+
 	hash := hashPacked
 	if f.isFolder || f.mayBuild {
 		hash = f.stage.snapshot

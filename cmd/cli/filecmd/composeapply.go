@@ -67,6 +67,11 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 		return nil, err
 	}
 
+	project, err := withOverlay(ctx, env, project, namerOf(ctx, env, c))
+	if err != nil {
+		return nil, err
+	}
+
 	f := &fileFlags{pull: a.Pull, isUp: true, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait}
 	defer f.stage.close()
 	if env.In.CanPrompt() {

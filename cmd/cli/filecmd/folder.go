@@ -1,6 +1,7 @@
 package filecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -20,17 +21,23 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/cli/spec"
 	"github.com/pacelinehq/paceline/cmd/cli/upload"
+	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // SettingsFile is the name of the file with a folder's settings.
 const SettingsFile = "paceline.yaml"
 
+// ComposeFile is the name of the file that a deploy writes for a Dockerfile.
+const ComposeFile = "compose.yaml"
+
 // Folder is a program's folder with its settings, as `paceline deploy` ships it.
 type Folder struct {
-	// Settings is the path of its [SettingsFile].
+	// Settings is the path of its [SettingsFile], or of its project's last file.
 	Settings string
-	fleet    fleet
+	// Project is nil unless its settings are a Compose project.
+	Project *compose.Project
+	fleet   fleet
 }
 
 // HasSettings reports whether a directory has a [SettingsFile].
@@ -42,9 +49,41 @@ func HasSettings(dir string) bool {
 // ReadFolder reads the settings in a directory without any overlay, so they are not for a deploy. It runs nothing.
 func ReadFolder(env *command.Env, dir string) (*Folder, error) { return readFolder(env, dir, nil) }
 
-// ReadFolderFor reads the settings in a directory, with the overlay of a cluster. It runs nothing.
+// ReadFolderFor reads the settings in a directory, or else its Compose project, with the overlay of a cluster. It runs nothing.
 func ReadFolderFor(ctx context.Context, env *command.Env, c *client.Client, dir string) (*Folder, error) {
-	return readFolder(env, dir, namerOf(ctx, env, c))
+	if HasSettings(dir) {
+		return readFolder(env, dir, namerOf(ctx, env, c))
+	}
+
+	file := cmp.Or(compose.FileIn(dir), filepath.Join(dir, ComposeFile))
+	project, err := compose.LoadFolder(ctx, compose.Options{Files: []string{file}, Environment: shellVariables(), Drafts: env.In.Drafts})
+	if err != nil {
+		return nil, errCompose(err)
+	}
+
+	project, err = withOverlay(ctx, env, project, namerOf(ctx, env, c))
+	if err != nil {
+		return nil, err
+	}
+	return &Folder{Settings: project.Files()[len(project.Files())-1], Project: project}, nil
+}
+
+// Groups returns the names of the folder's groups.
+func (d *Folder) Groups() (names []string) {
+	for _, g := range d.Items(fsm.KindGroup) {
+		names = append(names, g.Names[0])
+	}
+	if d.Project != nil {
+		for _, e := range d.Project.Exposures() {
+			names = append(names, e.Group)
+		}
+	}
+	return names
+}
+
+// HasACME reports whether the folder has the cluster's ACME settings.
+func (d *Folder) HasACME() bool {
+	return len(d.Items(fsm.KindACME)) > 0 || (d.Project != nil && d.Project.HasACME())
 }
 
 func readFolder(env *command.Env, dir string, cluster namer) (*Folder, error) {
@@ -81,10 +120,19 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, d.name()) }
 	}
 
-	req, err := f.fleetRequest(ctx, env, c, client.ApplyRequest{Plan: o.Plan, ChangeVolumes: o.ChangeVolumes, AdoptData: o.AdoptData})
+	var err error
+	req := client.ApplyRequest{ChangeVolumes: o.ChangeVolumes, AdoptData: o.AdoptData}
+	if d.Project != nil {
+		f.isUp = true
+		req, err = f.composeRequest(ctx, env.Out, c, d.Project, req)
+	} else {
+		req, err = f.fleetRequest(ctx, env, c, req)
+	}
 	if err != nil {
 		return err
 	}
+
+	req.Plan = o.Plan
 
 	var wait time.Duration
 	if !o.Detach {
@@ -95,13 +143,16 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 	} else {
 		err = applyFiles(ctx, env.Out, c, req, f, wait)
 	}
+	if err != nil && f.isCompose() {
+		f.composeApplied().PrintVersions(ctx, env.Out, c)
+	}
 	return d.fleet.locate(&cobra.Command{}, d.explainMissingSecrets(ctx, c, err)) // no flag has set a field
 }
 
 // name returns the word that confirms a plan: the name of the folder's first group.
 func (d *Folder) name() string {
-	if groups := d.Items(fsm.KindGroup); len(groups) > 0 {
-		return groups[0].Names[0]
+	if groups := d.Groups(); len(groups) > 0 {
+		return groups[0]
 	}
 	return "yes"
 }
@@ -118,8 +169,8 @@ func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.
 	}
 
 	warnOfPlannedImages(out, plan)
-	for k, a := range f.artifacts { // each has a snapshot
-		f.stage.snapshots[k].Warn(out, a.path)
+	for k, snapshot := range f.stage.snapshots { // each artifact has one, except those of a Compose project
+		snapshot.Warn(out, f.artifacts[k].path)
 	}
 	if err := showPlan(out, plan); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/logins"
+	"github.com/pacelinehq/paceline/cmd/compose"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/text/spell"
@@ -101,10 +102,12 @@ func findOverlay(env *command.Env, dir string, cluster namer) (string, error) {
 
 	var candidates []string
 	for _, entry := range entries {
-		if meantCluster(entry.Name()) != "" || IsOverlayName(entry.Name()) {
-			candidates = append(candidates, entry.Name())
-		}
+		candidates = append(candidates, entry.Name())
 	}
+	for path := range env.In.Drafts { // they are all in one folder
+		candidates = append(candidates, filepath.Base(path))
+	}
+	candidates = slices.DeleteFunc(candidates, func(file string) bool { return meantCluster(file) == "" && !IsOverlayName(file) })
 	if len(candidates) == 0 {
 		return "", nil
 	}
@@ -125,7 +128,7 @@ func findOverlay(env *command.Env, dir string, cluster namer) (string, error) {
 		return "", exit.Usagef("cluster %s reads %s, but the folder has %s", name, OverlayFile(name), candidates[near]).
 			WithHint("rename that file; or, if it is for another cluster, create an empty " + own)
 	case slices.ContainsFunc(candidates, IsOverlayName):
-		env.Out.Notef("note: there is no %s, so this cluster gets %s as it is", own, SettingsFile)
+		env.Out.Notef("note: there is no %s, so this cluster gets only the common settings", own)
 	}
 	return "", nil
 }
@@ -172,6 +175,23 @@ func (f *fleet) addOverlays(env *command.Env, files []string, cluster namer) err
 		}
 	}
 	return nil
+}
+
+// withOverlay returns a Compose project with the cluster's overlay as its last file. Beside a [SettingsFile], overlays belong to that.
+func withOverlay(ctx context.Context, env *command.Env, project *compose.Project, cluster namer) (*compose.Project, error) {
+	dir := filepath.Dir(project.Files()[0])
+	if HasSettings(dir) {
+		return project, nil
+	}
+
+	path, err := findOverlay(env, dir, cluster)
+	isNamed := slices.ContainsFunc(project.Files(), func(file string) bool { return filepath.Base(file) == filepath.Base(path) })
+	if err != nil || path == "" || isNamed {
+		return project, err
+	}
+
+	project, err = project.With(ctx, path)
+	return project, errCompose(err)
 }
 
 // addOverlay merges each resource of a file into the fleet's resource of that name, and adds those that the fleet lacks.

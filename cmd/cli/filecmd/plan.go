@@ -107,6 +107,10 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 		if err != nil {
 			return req, err
 		}
+		project, err = withOverlay(ctx, env, project, namerOf(ctx, env, c))
+		if err != nil {
+			return req, err
+		}
 		return f.composeRequest(ctx, env.Out, c, project, req)
 	}
 	if f.compose.isGiven() || f.pull {

@@ -53,7 +53,7 @@ func ParseFile(env *command.Env, reader *yamlfile.Reader, path string) ([]*Origi
 		path = "standard input"
 		text, err = textfile.Read(env.In.Stdin, path, yamlfile.MaxFileBytes)
 	} else {
-		text, err = textfile.ReadFile(path, yamlfile.MaxFileBytes)
+		text, err = env.In.Drafts.ReadFile(path)
 	}
 	if err != nil {
 		return nil, AsUsage(err)

@@ -27,10 +27,10 @@ var DeployFlagGroups = []command.FlagGroup{
 	{Title: "Size and Placement", Flags: []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
 	{Title: "Project", Flags: []string{"project", "all-ports", "alias", "start-after", "may-complete"}},
 	{Title: "Set", Flags: []string{"set", "catch-up-check", "catch-up-check-http", "catch-up-check-command", "catch-up-check-port"}},
-	{Title: "Routing", Flags: []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "durable", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
+	{Title: "Routing", Flags: []string{"route", "internal", "listen", "host", "service", "publish", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "durable", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
 	{Title: "Durable Key", Flags: append([]string{"turns", "handles"}, DurableKeyFlags...)},
 	{Title: "Site", Flags: SiteFlags},
-	{Title: "HTTPS", Flags: []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
+	{Title: "HTTPS", Flags: []string{"https", "https-secret", "allow-http", "hsts", "https-wait", "accept-terms"}},
 	{Title: "Rollout", Flags: []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},
 	{Title: "Autoscaling", Flags: []string{
 		"scale-on", "max-hourly-cost",

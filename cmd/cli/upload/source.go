@@ -35,6 +35,9 @@ type Source struct {
 	Context string
 	// Private are the paths of files that count as environment files, whatever their names.
 	Private []string
+	// IsSettings, if set, matches the files at the top of a directory that only the CLI reads. They stay behind, so that a change
+	// of a setting makes no new version.
+	IsSettings func(name string) bool
 }
 
 // title names the source in messages. The path of a built image is temporary.
@@ -150,6 +153,8 @@ func (p *packing) isLeftOut(name string, info fs.FileInfo) bool {
 		return true
 	case p.rules.Names(name), slices.Contains(p.layers, name):
 		return false
+	case p.root == p.Path && p.IsSettings != nil && p.IsSettings(name):
+		return true
 	case IsEnvFile(file) && !isOfPackage(name), isAmong(p.local, info):
 		p.leftOut = append(p.leftOut, name)
 		return true
