@@ -183,7 +183,7 @@ func (s *setup) isNew() bool {
 
 // draftGroups gives the hosts to a group of a paceline.yaml. Without hosts, the public groups of a new folder get the web port.
 func (s *setup) draftGroups(ctx context.Context) error {
-	if s.publish != nil || s.containerPort != 0 {
+	if len(s.publish) > 0 || s.containerPort != 0 {
 		return exit.Usagef("--publish and --container-port are for a Dockerfile or a Compose file, but this folder has a %s", filecmd.SettingsFile)
 	}
 
