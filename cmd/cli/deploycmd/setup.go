@@ -252,7 +252,7 @@ func (s *setup) checkHosts(hasOwnCertificate bool) error {
 func (s *setup) set(change yamledit.Change) error {
 	err := s.env.In.Drafts.Set(s.file, change)
 	if errors.Is(err, yamledit.ErrUnsafe) {
-		return exit.Usagef("cannot set %s in %s, because the file is not UTF-8, or the value is shared through an anchor", strings.Join(change.Path, "."), s.file).
+		return exit.Usagef("cannot set %s in %s, because the file is not UTF-8 with LF or CRLF, or the value is shared through an anchor", strings.Join(change.Path, "."), s.file).
 			WithHint("set it to " + change.Value + " yourself, and deploy again")
 	}
 	return spec.AsUsage(err)

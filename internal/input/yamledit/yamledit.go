@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// ErrUnsafe is the error for a change that would affect other values, as through an anchor, or for a text that is not UTF-8.
+// ErrUnsafe is the error for a change that would affect other values, as through an anchor, or for a text that is not UTF-8 with LF or CRLF.
 var ErrUnsafe = errors.New("the value cannot be changed by itself")
 
 const (
@@ -41,7 +41,8 @@ func (c Change) Apply(original string) (string, error) {
 	text, hasBOM := strings.CutPrefix(original, bom)
 	nodes, want, err := parse(text)
 	var value any
-	if err != nil || !utf8.ValidString(text) || yaml.Unmarshal([]byte(c.Value), &value) != nil {
+	hasLoneCR := strings.Count(text, "\r") != strings.Count(text, "\r\n")
+	if err != nil || !utf8.ValidString(text) || hasLoneCR || yaml.Unmarshal([]byte(c.Value), &value) != nil {
 		return "", ErrUnsafe
 	}
 

@@ -37,6 +37,7 @@ func TestAChangeKeepsAllOtherBytes(t *testing.T) {
 		"no change":      {group + "service: {hosts: [ 'a.test' ]}\n", group + "service: {hosts: [ 'a.test' ]}\n"},
 		"shared map":     {group + "service: &s {x: 1}\nother: *s\n", ""},
 		"merged map":     {group + "x-base: &b {service: {x: 1}}\n<<: *b\n", ""},
+		"only CR":        {"kind: group\rname: web\r", ""},
 		"not UTF-8":      {group + "# \xe9\n", ""},
 	} {
 		for form, convert := range forms {
