@@ -71,6 +71,10 @@ func (t Tries) Next(o Outcome, random float64) *Failure {
 
 // pauseAfter returns the time from a failure to the next try.
 func (o Outcome) pauseAfter(f *Failure, random float64) time.Duration {
+	if o.MaxPause != 0 && !f.IsAttempt { // nothing bounds the number of such tries, so they must not follow each other at once
+		o.MaxPause = max(o.MaxPause, firstPause)
+	}
+
 	longest := cmp.Or(o.MaxPause, defaultMaxPause)
 	if !f.IsAttempt { // a deploy or a crash must not cost the hour that a provider may need
 		longest = min(longest, defaultMaxPause)

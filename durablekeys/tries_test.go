@@ -18,16 +18,17 @@ func TestWhatFollowsAFailure(t *testing.T) {
 		least, most time.Duration
 		used        int
 	}{
-		"the first":                {tries{}, outcome{}, second / 2, 3 * second / 2, 0},
-		"the twentieth":            {tries{Failures: 19}, outcome{}, minute / 2, 3 * minute / 2, 0},
-		"an attempt":               {tries{Failures: 1, Used: 1}, outcome{Attempts: 3}, second, 3 * second, 2},
-		"the last attempt":         {tries{Failures: 2, Used: 2}, outcome{Attempts: 3, RetryAfter: hour}, 0, 0, 3},
-		"an excused last attempt":  {tries{Failures: 2, Used: 2}, outcome{Attempts: 3, IsExcused: true}, 2 * second, 6 * second, 2},
-		"the longest pause":        {tries{Failures: 19}, outcome{Attempts: 99, MaxPause: hour}, hour / 2, hour, 1},
-		"a short longest pause":    {tries{}, outcome{Attempts: 99, MaxPause: second / 10}, second / 20, second / 10, 1},
-		"no attempt pauses long":   {tries{Failures: 19}, outcome{Attempts: 99, MaxPause: hour, IsExcused: true}, minute / 2, 3 * minute / 2, 0},
-		"a later try":              {tries{}, outcome{Attempts: 99, MaxPause: second, RetryAfter: 100 * second}, 100 * second, 110 * second, 1},
-		"a reply hurries no retry": {tries{Failures: 19}, outcome{Attempts: 99, RetryAfter: second}, minute / 2, 3 * minute / 2, 1},
+		"the first":                  {tries{}, outcome{}, second / 2, 3 * second / 2, 0},
+		"the twentieth":              {tries{Failures: 19}, outcome{}, minute / 2, 3 * minute / 2, 0},
+		"an attempt":                 {tries{Failures: 1, Used: 1}, outcome{Attempts: 3}, second, 3 * second, 2},
+		"the last attempt":           {tries{Failures: 2, Used: 2}, outcome{Attempts: 3, RetryAfter: hour}, 0, 0, 3},
+		"an excused last attempt":    {tries{Failures: 2, Used: 2}, outcome{Attempts: 3, IsExcused: true}, 2 * second, 6 * second, 2},
+		"the longest pause":          {tries{Failures: 19}, outcome{Attempts: 99, MaxPause: hour}, hour / 2, hour, 1},
+		"a short longest pause":      {tries{}, outcome{Attempts: 99, MaxPause: second / 10}, second / 20, second / 10, 1},
+		"no attempt pauses long":     {tries{Failures: 19}, outcome{Attempts: 99, MaxPause: hour, IsExcused: true}, minute / 2, 3 * minute / 2, 0},
+		"no attempt repeats at once": {tries{}, outcome{Attempts: 99, MaxPause: time.Millisecond, IsExcused: true}, second / 2, second, 0},
+		"a later try":                {tries{}, outcome{Attempts: 99, MaxPause: second, RetryAfter: 100 * second}, 100 * second, 110 * second, 1},
+		"a reply hurries no retry":   {tries{Failures: 19}, outcome{Attempts: 99, RetryAfter: second}, minute / 2, 3 * minute / 2, 1},
 	} {
 		least, most := c.tries.Next(c.outcome, 0), c.tries.Next(c.outcome, 1)
 		after := c.tries.After(least)
