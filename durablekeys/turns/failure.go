@@ -18,8 +18,10 @@ const (
 	// leader follows the next owner, so the count can still be stored.
 	crashWait  = 2 * time.Second
 	crashCheck = 20 * time.Millisecond
-	// lastCrashWait is for a task's last attempt, which a late report must not cost. It outlasts an election.
-	lastCrashWait = 15 * time.Second
+	// lateCrashWait is for a task, whose attempt a late report must not cost. It outlasts an election.
+	lateCrashWait = 15 * time.Second
+	// confirmWait is the time in which a cluster with a leader confirms a state.
+	confirmWait = 500 * time.Millisecond
 )
 
 // failureOf applies the rule for failures to the outcome of a delivery.
@@ -48,6 +50,31 @@ func (r *Runner) crashOf(ctx context.Context, key string, failure error, wait ti
 		}
 	}
 	return 0
+}
+
+// crashOfRun is crashOf for a task's run. It waits longer if that was the last attempt, or if the state may be behind. The
+// other tasks get the slot meanwhile.
+func (j *taskJob) crashOfRun(ctx context.Context, failure error, isLast bool, ticket *scheduler.Ticket) durablekeys.ReleaseID {
+	if fsm.KindOf(failure) != durablekeys.OwnerLost {
+		return j.crashOf(ctx, j.job.Key, failure, crashWait)
+	}
+
+	mustWaitLonger := isLast || j.mayBeBehind(ctx)
+	if crashed := j.crashOf(ctx, j.job.Key, failure, crashWait); crashed != 0 || !mustWaitLonger {
+		return crashed
+	}
+
+	ticket.Leave(false)
+	return j.crashOf(ctx, j.job.Key, failure, lateCrashWait-crashWait)
+}
+
+// mayBeBehind reports whether the cluster fails to confirm this node's state promptly, as during an election.
+func (r *Runner) mayBeBehind(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, confirmWait)
+	defer cancel()
+
+	_, err := r.cfg.Cluster.StrongState(ctx)
+	return err != nil
 }
 
 // hasCrashed reports whether an instance has exited by itself, or has lost a key because it fails its health check. One that

@@ -105,7 +105,7 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 	report := &taskReport{group: j.job.Group, keyspace: j.job.Shard.Keyspace, TaskRef: j.ref}
 	report.Result, report.Error = string(reply.Result), reply.Error
 	if err != nil || reply.Status/100 != 2 {
-		f := j.judge(ctx, task, reply, err, wasOnTrial)
+		f := j.judge(ctx, task, ticket, reply, err, wasOnTrial)
 		result, report.Failure = scheduler.Result{Failure: f}, *f
 	}
 
@@ -115,12 +115,9 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 }
 
 // judge returns what follows a run that has not ended its task.
-func (j *taskJob) judge(ctx context.Context, task *entries.Task, reply *turnjson.Reply, err error, wasOnTrial bool) *durablekeys.Failure {
-	isLast, wait := task.Used+1 >= task.Attempts, crashWait
-	if isLast {
-		wait = lastCrashWait
-	}
-	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOf(ctx, j.job.Key, err, wait), Due: task.Since}
+func (j *taskJob) judge(ctx context.Context, task *entries.Task, ticket *scheduler.Ticket, reply *turnjson.Reply, err error, wasOnTrial bool) *durablekeys.Failure {
+	isLast := task.Used+1 >= task.Attempts
+	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOfRun(ctx, err, isLast, ticket), Due: task.Since}
 	o.Attempts, o.MaxPause, o.RetryAfter = task.Attempts, task.MaxPause, reply.RetryAfter
 
 	// Release 0.8.0 parks no task, and would pass a task's crashes on to its result. Only the attempts end its crashes.

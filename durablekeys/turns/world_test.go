@@ -44,6 +44,8 @@ type world struct {
 	afterRing atomic.Pointer[func()]
 	// freeDisk is the space that each node's disk reports.
 	freeDisk atomic.Int64
+	// lacksLeader makes the runners' strong reads fail, as during an election.
+	lacksLeader atomic.Bool
 	// lacksTasks makes the program one of a version that does not handle tasks.
 	lacksTasks atomic.Bool
 
@@ -111,10 +113,23 @@ func withTemplate(t *testing.T, level int, template fsm.Template, test func(*tes
 
 func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
 
+// electingCluster applies [world.lacksLeader].
+type electingCluster struct {
+	turns.Cluster
+	w *world
+}
+
+func (c electingCluster) StrongState(ctx context.Context) (*fsm.State, error) {
+	if c.w.lacksLeader.Load() {
+		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader")
+	}
+	return c.Cluster.StrongState(ctx)
+}
+
 func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
 	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
-	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: hookedAlarms{n.Store.DurableKeys(), w}, Observe: w.observe}
+	cfg := turns.Config{Cluster: electingCluster{n, w}, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: hookedAlarms{n.Store.DurableKeys(), w}, Observe: w.observe}
 	hub := listeners.NewHub(listeners.Config{Node: name, Cluster: n, Store: keys, Caller: cfg.Caller})
 	cfg.Audience = hub
 	runner := turns.NewRunner(cfg)
