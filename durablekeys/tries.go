@@ -184,6 +184,9 @@ func (c Crashes) after(crashed ReleaseID, hasResponse bool) Crashes {
 // Parks reports whether owners of a release must get no further delivery.
 func (c Crashes) Parks(release ReleaseID) bool { return c.Count >= MaxCrashes && c.Release == release }
 
+// IsLastChance reports whether one more crash parks the work.
+func (c Crashes) IsLastChance() bool { return c.Count == MaxCrashes-1 }
+
 // LostError is the error of a delivery that has reached an owner, and got no response. That owner may have crashed, or hang.
 type LostError struct {
 	Instance string

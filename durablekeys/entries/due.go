@@ -73,6 +73,8 @@ type Due struct {
 	At time.Time
 	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
 	HasTimedOut, IsSuspect bool
+	// IsLastChance says that one more crash parks the work.
+	IsLastChance bool
 	// IsRetry says of a task that an earlier run has used an attempt, or has crashed its owner.
 	IsRetry bool
 	// IsPaused says of a task, a result or a closing turn that its key is paused.
@@ -86,6 +88,7 @@ type Due struct {
 // with returns the work with what its tries mean for the queue.
 func (d Due) with(t durablekeys.Tries) Due {
 	d.HasTimedOut, d.IsSuspect = t.HasTimedOut(), t.Crashes.Count > 0
+	d.IsLastChance = t.Crashes.IsLastChance()
 	return d
 }
 

@@ -24,9 +24,9 @@ type Work struct {
 	Due time.Time
 	// Since is its position among the work that waits for a slot. A pair's backlog does not count in it.
 	Since time.Time
-	// Sender is the key that stores the work. HasTimedOut and IsSuspect are those of [entries.Due].
-	Sender                 string
-	HasTimedOut, IsSuspect bool
+	// Sender is the key that stores the work. The flags are those of [entries.Due].
+	Sender                               string
+	HasTimedOut, IsSuspect, IsLastChance bool
 	// IsRetry says of a task that an earlier run has used an attempt, or has crashed its owner.
 	IsRetry bool
 	// MayExceed lets it have a second slot at a node whose share of the concurrency is one, so that no single key blocks it.
@@ -128,7 +128,7 @@ func (s *slots) admits(t *Ticket) bool {
 	switch {
 	case free <= 0:
 		return false
-	case t.IsSuspect && s.hasSuspect(): // those that were only beside the cause of a crash then succeed, and are not parked with it
+	case t.IsSuspect && s.keepsFromSuspect(t): // those that were only beside the cause of a crash then succeed, and are not parked with it
 		return false
 	case free == 1 && limit > 1:
 		return s.mayTakeLast(t)

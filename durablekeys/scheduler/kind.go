@@ -48,7 +48,7 @@ func (j Job) Work() Work {
 	}
 	return Work{
 		Group: j.Group, Key: j.To, Kind: j.Kind.Name, Sender: j.Key, Due: j.At, Since: j.Position.Time(),
-		HasTimedOut: j.HasTimedOut, IsSuspect: j.IsSuspect,
+		HasTimedOut: j.HasTimedOut, IsSuspect: j.IsSuspect, IsLastChance: j.IsLastChance,
 	}
 }
 

@@ -7,7 +7,7 @@ const spareJobs = 64
 const maxJobsForKey = 8
 
 // lane bounds the jobs that would wait for the same cause, each of which takes a goroutine and a copy of its messages. The cause
-// is an internal kind, a receiver, or an owner. The last two fields select a part of that owner's jobs.
+// is an internal kind, a receiver, or an owner. The last three fields select a part of that owner's jobs.
 type lane struct {
 	kind      *Kind
 	to, owner string
@@ -15,6 +15,7 @@ type lane struct {
 
 	sender      string
 	hasTimedOut bool
+	isSuspect   bool
 }
 
 // isOfKeysTasks reports whether the lane has the tasks of one key.
@@ -37,6 +38,9 @@ func lanesOf(job Job, s *shares) []lane {
 	}
 
 	lanes = append(lanes, lane{owner: owner, isTask: isTask, sender: job.Key})
+	if isTask && job.IsSuspect {
+		lanes = append(lanes, lane{owner: owner, isTask: true, isSuspect: true})
+	}
 	if job.HasTimedOut {
 		lanes = append(lanes, lane{owner: owner, isTask: isTask, hasTimedOut: true})
 	}
@@ -51,7 +55,7 @@ func (g *group) isFull(l lane) bool {
 		return jobs >= part || (jobs > 0 && g.jobsByLane[l.ofOwner()] >= 2*part)
 	case l.isTask && l.hasTimedOut: // which must leave a part of that half too
 		return jobs >= 3*part
-	case l.kind != nil, l.to != "":
+	case l.kind != nil, l.to != "", l.isSuspect: // suspects run one at a time, so more jobs would only keep other tasks out
 		return jobs >= maxJobsForKey
 	case l.sender != "", l.hasTimedOut:
 		return jobs >= part

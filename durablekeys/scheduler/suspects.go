@@ -15,10 +15,16 @@ func (s *slots) beside() *slots {
 	return s.all[other]
 }
 
-// hasSuspect reports whether the owner runs a suspect that keeps others from these slots.
-func (s *slots) hasSuspect() bool {
+// keepsFromSuspect reports whether the owner runs a suspect for which another must wait. A turn passes a long task, except at
+// its last chance: it is probably the cause, and its crash would park that task too.
+func (s *slots) keepsFromSuspect(t *Ticket) bool {
 	other := s.beside()
-	return s.suspects > 0 || (other != nil && other.suspects > 0 && !other.hasLongSuspect)
+	if other == nil || other.suspects == 0 {
+		return s.suspects > 0
+	}
+
+	mayPass := other.hasLongSuspect && !t.IsLastChance
+	return s.suspects > 0 || !mayPass
 }
 
 // advanceBeside grants the owner's other slots. They go first when a suspect leaves, so the two sets alternate.

@@ -3,6 +3,7 @@ package turns_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -49,18 +50,19 @@ func hangsAndIsReplaced(w *world, instance string) {
 }
 
 // fragileOwner stands for the proxy and the program. The work of the key poison ends its owner after five seconds, and the next
-// owner is up five seconds later. Other keys' work takes twenty seconds.
+// owner is up five seconds later. Other keys' work takes othersTake.
 type fragileOwner struct {
 	*world
 	end ending
 	// ofPoison and ofOthers are the kinds that behave so. isFixed makes the poison harmless.
 	ofPoison, ofOthers string
+	othersTake         time.Duration
 	isFixed            atomic.Bool
 	endings            atomic.Int64
 }
 
 func (w *world) useFragileOwner(end ending, ofPoison, ofOthers string) *fragileOwner {
-	o := &fragileOwner{world: w, end: end, ofPoison: ofPoison, ofOthers: ofOthers}
+	o := &fragileOwner{world: w, end: end, ofPoison: ofPoison, ofOthers: ofOthers, othersTake: 20 * time.Second}
 	w.useProgram(o)
 	return o
 }
@@ -102,7 +104,7 @@ func (o *fragileOwner) SendTurn(ctx context.Context, run *durablekeys.Run) error
 		switch took := time.Since(began); {
 		case isPoison && took >= 5*time.Second:
 			o.replace(owner.ID, o.end)
-		case took >= 20*time.Second:
+		case took >= o.othersTake:
 			return o.runUsual(ctx, run)
 		case !async.Sleep(ctx, time.Second):
 			return ctx.Err()
@@ -274,20 +276,70 @@ func TestStoppingHealthyOwnersParksNothingAndUsesNoAttempt(t *testing.T) {
 	})
 }
 
-func TestACrashThatIsReportedLateCostsNoLastAttempt(t *testing.T) {
-	withKind(t, durablekeys.KindTask, func(_ *testing.T, w *trial) {
-		w.beforeRuns(func(_ context.Context, run turn) error {
-			if isTask(run) && len(w.runsOf("a", run.Kind)) == 1 {
-				return errLost("i1")
-			}
-			return nil
+func TestACrashThatIsReportedLateCostsNoAttempt(t *testing.T) {
+	for name, c := range map[string]struct {
+		attempts    int
+		lacksLeader bool
+	}{"the last attempt": {1, false}, "an election": {2, true}} {
+		t.Run(name, func(t *testing.T) {
+			withKind(t, durablekeys.KindTask, func(_ *testing.T, w *trial) {
+				w.setTaskConcurrency(1)
+				w.beforeRuns(func(_ context.Context, run turn) error {
+					switch runs := len(w.runsOf("a", durablekeys.KindTask)); {
+					case !isTask(run) || run.Key != "a" || runs > c.attempts:
+						return nil
+					case runs == 1:
+						return errLost("i1")
+					}
+					return fsm.Errorf(durablekeys.BadReply, "", "", "refused")
+				})
+				w.lacksLeader.Store(c.lacksLeader)
+				w.post("a", start(1, fmt.Sprintf(`{"attempts": %d}`, c.attempts)))
+				pass(time.Second)
+				w.post("b", start(1, `{}`))
+				pass(9 * time.Second)
+				w.wantDone("b") // the wait for the report takes no slot
+
+				exits(w.world, "i1")
+				w.Run(group, "i2", "worker", "127.0.0.1:1", fsm.Healthy)
+				pass(30 * time.Second)
+				w.wantDone("a")
+			})
 		})
-		w.post("a", start(1, `{"attempts": 1}`))
+	}
+}
+
+func TestALongTaskIsNotParkedForAnAlarmThatCrashes(t *testing.T) {
+	tier.Require(t, tier.CI)
+	withKind(t, durablekeys.KindAlarm, func(_ *testing.T, w *trial) {
+		o := w.useFragileOwner(exits, durablekeys.KindAlarm, durablekeys.KindTask)
+		o.othersTake = 90 * time.Second
+		w.post("bystander", start(1, `{"timeout": 600}`))
+		w.schedule(time.Second, poison)
+		pass(7 * time.Minute)
+		o.wantEndings(durablekeys.MaxCrashes)
+		w.wantResults("bystander", `"paid"`)
+	})
+}
+
+func TestSuspectsThatWaitKeepNoOtherTaskFromAFreeSlot(t *testing.T) {
+	tier.Require(t, tier.CI)
+	withKind(t, durablekeys.KindTask, func(_ *testing.T, w *trial) {
+		const suspects = 70
+		w.setTaskConcurrency(suspects)
+		o := w.useFragileOwner(exits, "", w.kind)
+		w.post("a", start(suspects, `{}`))
+		pass(time.Second)
+		w.setTaskConcurrency(2)
+		o.replace("i1", exits)
 		pass(10 * time.Second)
-		exits(w.world, "i1")
-		w.Run(group, "i2", "worker", "127.0.0.1:1", fsm.Healthy)
-		pass(30 * time.Second)
-		w.wantDone("a")
+
+		// One suspect takes twenty seconds, and the others wait. The new task takes as long.
+		w.post("a", start(1, `{"name": "new"}`))
+		pass(22 * time.Second)
+		if slices.ContainsFunc(w.tasksOf("a"), func(t durablekeys.WaitingTask) bool { return t.Name == "new" }) {
+			w.t.Error("the new task has waited behind the suspects")
+		}
 	})
 }
 

@@ -45,7 +45,7 @@ func (r *Runner) receive(ctx context.Context, d *delivery) answer {
 func (d *delivery) work() scheduler.Work {
 	w := scheduler.Work{
 		Group: d.group, Key: d.To, Kind: durablekeys.KindMessage, Sender: d.From, Due: d.Messages[0].Due, Since: d.since,
-		HasTimedOut: d.hasTimedOut, IsSuspect: d.Crashes.Count > 0, MayExceed: true,
+		HasTimedOut: d.hasTimedOut, IsSuspect: d.Crashes.Count > 0, IsLastChance: d.Crashes.IsLastChance(), MayExceed: true,
 	}
 	if d.origin != nil {
 		w.Sender = d.origin.group + "/" + d.From
