@@ -121,11 +121,13 @@ func (o *fragileOwner) wantEndings(want int) {
 }
 
 func TestWhatKeepsCrashingItsOwnersIsParked(t *testing.T) {
-	tier.Require(t, tier.CI)
-	for name, end := range map[string]ending{"an exit": exits, "a hang": hangsAndIsReplaced} {
+	for name, c := range map[string]struct {
+		end      ending
+		kindInCI string
+	}{"an exit": {exits, durablekeys.KindAlarm}, "a hang": {hangsAndIsReplaced, durablekeys.KindTask}} {
 		t.Run(name, func(t *testing.T) {
-			forEachKind(t, func(t *testing.T, w *trial) {
-				o := w.useFragileOwner(end, w.kind, w.kind)
+			forKindsInCI(t, []string{c.kindInCI}, func(t *testing.T, w *trial) {
+				o := w.useFragileOwner(c.end, w.kind, w.kind)
 				w.schedule(time.Second, poison, "bystander")
 				pass(4 * time.Minute)
 				o.wantEndings(durablekeys.MaxCrashes)
@@ -210,20 +212,21 @@ func TestASuspectTurnWaitsAMinuteForASuspectTask(t *testing.T) {
 
 func TestHealthyTasksWithOneAttemptSucceedBesideOneThatCrashes(t *testing.T) {
 	tier.Require(t, tier.CI)
+	healthy := tier.Pick(10, 10, 100)
 	for _, concurrency := range []int{0, 64} {
 		withKind(t, durablekeys.KindTask, func(_ *testing.T, w *trial) {
 			w.setTaskConcurrency(concurrency)
 			o := w.useFragileOwner(exits, w.kind, w.kind)
 			w.post(poison, start(1, `{"attempts": 1}`))
-			for _, key := range numbers(100) {
+			for _, key := range numbers(healthy) {
 				w.post(key, start(1, `{"attempts": 1}`))
 			}
 
-			for n := 0; n < 60 && (o.endings.Load() < durablekeys.MaxCrashes || w.reportOf(durablekeys.KindResult).Delivered < 100); n++ {
+			for n := 0; n < 60 && (o.endings.Load() < durablekeys.MaxCrashes || w.reportOf(durablekeys.KindResult).Delivered < uint64(healthy)); n++ {
 				pass(time.Minute)
 			}
 			o.wantEndings(durablekeys.MaxCrashes)
-			for _, key := range numbers(100) {
+			for _, key := range numbers(healthy) {
 				w.wantDone(key)
 			}
 		})
@@ -360,8 +363,7 @@ func TestWhatOnlyLosesItsConnectionIsNotParked(t *testing.T) {
 }
 
 func TestWhatAnOwnerSurvivesIsNotParked(t *testing.T) {
-	tier.Require(t, tier.CI)
-	forEachKind(t, func(_ *testing.T, w *trial) {
+	forSomeKinds(t, func(_ *testing.T, w *trial) {
 		// Each second delivery fails, and something else crashes the owner during the others.
 		var runs atomic.Int32
 		w.beforeRuns(func(_ context.Context, run turn) error {

@@ -55,8 +55,13 @@ func TestWaitingWorkIsNotWrittenAndRunsAsSoonAsItMay(t *testing.T) {
 		"a pause": {eachKey((*world).pause), eachKey((*world).resume)},
 	}
 
+	kinds := []string{durablekeys.KindTask}
+	if tier.Includes(tier.Nightly) {
+		kinds = append(kinds, durablekeys.KindResult, durablekeys.KindClose)
+	}
+
 	for name, cause := range causes {
-		for _, kind := range []string{durablekeys.KindTask, durablekeys.KindResult, durablekeys.KindClose} {
+		for _, kind := range kinds {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				withKind(t, kind, func(t *testing.T, w *trial) {
 					w.schedule(2*time.Second, numbers(count)...)

@@ -72,13 +72,18 @@ func withFourSlots(test func(*testing.T, *trial)) func(*testing.T, *trial) {
 // forSomeKinds is forEachKind for a slow test of the scheduler, which all kinds share. The ci tier takes alarms,
 // messages and tasks, and the nightly tier takes every kind.
 func forSomeKinds(t *testing.T, test func(*testing.T, *trial)) {
+	forKindsInCI(t, []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindTask}, test)
+}
+
+// forKindsInCI is forSomeKinds with a choice of the kinds that the ci tier takes.
+func forKindsInCI(t *testing.T, kinds []string, test func(*testing.T, *trial)) {
 	tier.Require(t, tier.CI)
 	if tier.Includes(tier.Nightly) {
 		forEachKind(t, test)
 		return
 	}
 
-	for _, kind := range []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindTask} {
+	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) { withKind(t, kind, withFourSlots(test)) })
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 func TestThreeMinutesWithoutItsProviderCostNoTask(t *testing.T) {
 	tier.Require(t, tier.CI)
+	keys := numbers(tier.Pick(5, 5, 100))
 	outages := map[string]func(context.Context) error{
 		"refuses": func(context.Context) error { return fsm.Errorf(durablekeys.BadReply, "", "", "refused") },
 		"hangs": func(ctx context.Context) error {
@@ -36,9 +37,9 @@ func TestThreeMinutesWithoutItsProviderCostNoTask(t *testing.T) {
 						return nil
 					})
 
-					w.schedule(0, numbers(100)...)
+					w.schedule(0, keys...)
 					pass(7 * time.Minute)
-					for _, key := range numbers(100) {
+					for _, key := range keys {
 						w.wantDone(key)
 					}
 				})
