@@ -81,7 +81,7 @@ func (q *Queue) Check() (size int, err error) {
 	}
 
 	for _, s := range q.owners {
-		isBlocked := slices.ContainsFunc(s.waiting, func(t *Ticket) bool { return t.key.running != nil || (t.IsSuspect && s.hasSuspect()) })
+		isBlocked := slices.ContainsFunc(s.waiting, func(t *Ticket) bool { return t.key.running != nil || (t.IsSuspect && s.keepsFromSuspect(t)) })
 		if s.used > s.limit || s.used < running[s] || s.suspects > 1 || (s.used == 0 && !isBlocked) {
 			return 0, fmt.Errorf("%d run, with the slots %+v", running[s], s)
 		}

@@ -72,6 +72,7 @@ func randomWork(random *rand.Rand) scheduler.Work {
 		w.Kind, w.Sender = "message", fmt.Sprint(random.IntN(8))
 		w.Due, w.Since = w.Due.Add(-time.Duration(random.IntN(3))*time.Second), w.Due
 		w.HasTimedOut, w.IsSuspect = random.IntN(8) == 0, random.IntN(8) == 0
+		w.IsLastChance = w.IsSuspect && random.IntN(2) == 0
 	}
 
 	switch isOther := random.IntN(3) == 0; {
