@@ -59,10 +59,10 @@ func TestClusterCreateIsResumed(t *testing.T) {
 
 			out := d.types(t, create)
 			d.wantCluster(t, name, servers)
-			if !strings.Contains(out, name+".recovery-key") {
-				t.Error("the second run does not name the recovery key")
+			keys := strings.Fields(d.run(t, "ls $PWD/.config/paceline/logins/%s.*recovery-key", name))
+			if len(keys) != 1 || !strings.Contains(out, keys[0]) {
+				t.Errorf("the desk has the recovery keys %q, want the one that the second run names", keys)
 			}
-			d.run(t, "test -s .config/paceline/logins/%s.recovery-key", name)
 			onAll(t, servers, "test ! -e /usr/local/bin/paceline.new; if grep plj1- /etc/paceline/paceline.env; then exit 1; fi")
 		})
 	}
