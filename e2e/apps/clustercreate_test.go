@@ -44,6 +44,7 @@ func TestClusterCreateIsResumed(t *testing.T) {
 
 	for k, point := range killPoints {
 		t.Run(point.name, func(t *testing.T) {
+			t.Parallel()
 			name := fmt.Sprint("c", k)
 			servers := p.rent(t, name+"n1", name+"n2", name+"n3")
 			t.Cleanup(func() { must(t, inParallel(servers, func(m *server) error { return m.PowerOff(p.ctx) })) })

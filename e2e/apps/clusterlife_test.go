@@ -13,7 +13,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
 )
 
-const cartURL = "https://cart.example.com/carts/"
+const (
+	cartURL     = "https://cart.example.com/carts/"
+	shopRequest = "GET https://shop.example.com/"
+)
 
 // rentedCluster is a cluster that its user manages only from the desk.
 type rentedCluster struct {
@@ -41,6 +44,7 @@ func TestClusterOverSSH(t *testing.T) {
 
 	stage(t, "create", c.create)
 	stage(t, "starter", c.deployStarter)
+	stage(t, "Dockerfile", c.deployDockerfile)
 	t.Run("logs, exec and ui", c.lookInside)
 	stage(t, "add", c.add)
 	stage(t, "lose and remove", c.loseFirst)
@@ -100,11 +104,33 @@ func (c *rentedCluster) wantResponse(t *testing.T, request, want string) {
 	}
 }
 
+// deploy types the second of the two commands in a folder. Its last line must have the site's URL.
+func (c *rentedCluster) deploy(t *testing.T, enterFolder, host string) {
+	c.pointAtNodes(host)
+	c.desk.types(t, enterFolder+"\npaceline deploy --host "+host+" | tee /root/output")
+	c.desk.run(t, "tail -n 1 output | grep -F https://%s/", host)
+}
+
+// dockerfileFolder builds a base image from the desk's own Python, and writes a project that knows nothing of Paceline.
+const dockerfileFolder = `{ echo /usr/bin/python3 /usr/lib/python3.11; ldd /usr/bin/python3; } | grep -o '/[^ ]*' |
+		tar -ch --exclude __pycache__ -T - 2>/dev/null | docker import - python:local
+	mkdir shop; cd shop
+	echo 'Welcome to the shop' >index.html
+	cat >Dockerfile <<-END
+	FROM python:local
+	COPY index.html /srv/
+	EXPOSE 8000
+	CMD ["python3", "-m", "http.server", "--directory", "/srv", "8000"]
+	END`
+
+func (c *rentedCluster) deployDockerfile(t *testing.T) {
+	c.desk.run(t, "%s", aptInstall+"docker.io python3; systemctl start docker")
+	c.deploy(t, dockerfileFolder, "shop.example.com")
+	c.wantResponse(t, shopRequest, "Welcome")
+}
+
 func (c *rentedCluster) deployStarter(t *testing.T) {
-	c.pointAtNodes("cart.example.com")
-	c.desk.types(t, `paceline new cart --lang python; cd cart
-		sed -i 's/^service:.*/&\n  hosts: [cart.example.com]\n  https: {}/' paceline.yaml
-		paceline deploy .`)
+	c.deploy(t, "paceline new cart --lang python; cd cart", "cart.example.com")
 	c.wantResponse(t, "POST "+cartURL+`anna/items {"name": "tea"}`, "tea")
 
 	for _, m := range c.nodes {
@@ -125,12 +151,12 @@ const useUI = `paceline ui --no-open --port 7799 >ui.log 2>&1 &
 // lookInside uses the commands with long connections. The desk's firewall leaves them only SSH.
 func (c *rentedCluster) lookInside(t *testing.T) {
 	for command, want := range map[string]string{
-		"paceline logs cart": "cart-",
-		`echo tea | paceline exec -i cart -- python3 -c 'print(input().upper())'`: "TEA",
+		"paceline logs shop-web": `"GET / HTTP/1.1" 200`,
+		`echo tea | paceline exec -i shop-web -- python3 -c 'print(input().upper())'`: "TEA",
 		useUI: `"cart"`,
 	} {
-		if !strings.Contains(c.desk.types(t, command), want) {
-			t.Errorf("the output lacks %q", want)
+		if out, err := c.desk.try(command); err != nil || !strings.Contains(out, want) {
+			t.Errorf("%s: got %q, %v; want %q", command, out, err, want)
 		}
 	}
 }
@@ -141,19 +167,18 @@ func (c *rentedCluster) add(t *testing.T) {
 	c.spare.run(t, `useradd --create-home debian; mv .ssh ~debian; chown -R debian ~debian/.ssh
 		echo 'debian ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/debian`)
 
-	underLoad(t, c.visitors(), cartRequests, func() { c.desk.types(t, "paceline cluster add debian@"+c.spare.IP) })
+	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "paceline cluster add debian@"+c.spare.IP) })
 	c.nodes = append(c.nodes, c.spare)
 	c.desk.wantCluster(t, "production", c.nodes)
 	c.wantResponse(t, "GET "+cartURL+"anna", "tea")
 }
 
-var cartRequests = []string{"GET " + cartURL + "anna", "POST " + cartURL + `ben/items {"name": "milk"}`}
+var siteRequests = []string{shopRequest, "GET " + cartURL + "anna", "POST " + cartURL + `ben/items {"name": "milk"}`}
 
 func (c *rentedCluster) loseFirst(t *testing.T) {
 	lost := c.nodes[0]
 	must(t, lost.PowerOff(c.ctx))
 	c.nodes = c.nodes[1:]
-	c.pointAtNodes("cart.example.com")
 
 	c.desk.await(t, "paceline node list | grep '^%s .* down '", lost.Name)
 	c.desk.types(t, "paceline cluster remove root@"+lost.IP)
@@ -162,8 +187,8 @@ func (c *rentedCluster) loseFirst(t *testing.T) {
 }
 
 func (c *rentedCluster) deployAgain(t *testing.T) {
-	underLoad(t, c.visitors(), cartRequests, func() {
-		c.desk.types(t, `cd cart; sed -i 's/\[\*items, name\]/[*items, name.upper()]/' handler.py; paceline deploy .`)
+	underLoad(t, c.visitors(), siteRequests, func() {
+		c.desk.types(t, `cd cart; sed -i 's/\[\*items, name\]/[*items, name.upper()]/' handler.py; paceline deploy`)
 	})
 	c.wantResponse(t, "POST "+cartURL+`anna/items {"name": "jam"}`, `"tea", "JAM"`)
 }
@@ -171,7 +196,7 @@ func (c *rentedCluster) deployAgain(t *testing.T) {
 // upgrade installs the same program with one more byte, which makes it another build.
 func (c *rentedCluster) upgrade(t *testing.T) {
 	sum := c.desk.run(t, "{ cat /usr/local/bin/paceline; echo; } | install /dev/stdin next; sha256sum <next")
-	underLoad(t, c.visitors(), cartRequests, func() { c.desk.types(t, "./next cluster upgrade") })
+	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "./next cluster upgrade") })
 
 	for _, m := range c.nodes {
 		if got := m.run(t, "sha256sum </proc/$(systemctl show --value -p MainPID paceline)/exe"); got != sum {
@@ -191,4 +216,5 @@ func (c *rentedCluster) reboot(t *testing.T) {
 
 	c.desk.wantCluster(t, "production", c.nodes)
 	c.wantResponse(t, "GET "+cartURL+"anna", `"tea", "JAM"`)
+	c.wantResponse(t, shopRequest, "Welcome")
 }
