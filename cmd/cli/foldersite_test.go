@@ -8,7 +8,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
 // zone is the DNS of the scripts. The first label of a host chooses its records.
@@ -34,6 +36,15 @@ func webNodes(ts *testscript.TestScript, _ bool, _ []string) {
 	for name, host := range map[string]string{"n2": "203.0.113.1", "n3": "203.0.113.2"} {
 		clusterOf(ts).Node(fsm.Node{Name: name, Zone: "a", Traffic: host + ":7780", HTTP: host + ":80", HTTPS: host + ":443", ArtifactPlatform: "linux/amd64"})
 	}
+}
+
+// statusOf adds the feature level to the status of a cluster with [webNodes].
+func statusOf(c *httpapitest.Cluster) client.ClusterStatus {
+	status := c.Status()
+	if n, exists := c.State().Nodes.Get("n2"); exists && n.HTTP != "" {
+		status.FeatureLevel = c.State().Level()
+	}
+	return status
 }
 
 // someInterpreters has php on no node, and ruby on one.

@@ -126,6 +126,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		}
 		config.Interpreters = someInterpreters
+		config.Status = func() client.ClusterStatus { return statusOf(cluster) }
 		config.AccessLogs = someRequests()
 		config.ShardLoads = someShardLoads{}
 		config.DurableKeys = durablekeystest.Inspector{}
