@@ -88,9 +88,6 @@ func hashArtifacts(ctx context.Context, out *output.Printer, items []Item, hash 
 			from := source{path: path, isMount: use.within != ""}
 			if digests[from] == "" {
 				local := upload.Source{Path: path, Private: []string{filepath.Join(filepath.Dir(file), upload.EnvFile)}}
-				if !from.isMount && HasSettings(path) {
-					local.IsSettings = func(name string) bool { return name == SettingsFile || IsOverlayName(name) }
-				}
 				hashed, err := hashPath(ctx, out, local, from.isMount, hash)
 				if err != nil {
 					return nil, errArtifact(i, field, pathInFile, err)

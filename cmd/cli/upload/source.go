@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,6 +27,9 @@ const (
 	mostNamed = 3
 )
 
+// settingsName matches a folder's settings and their overlays. They stay behind, so that a change of a setting makes no new version.
+var settingsName = regexp.MustCompile(`^paceline(\.[a-z0-9-]+)?\.yaml$`)
+
 // Source is something to upload. One rule applies to every source: environment files stay behind, Paceline's own keys and backups
 // are refused, and a file that the ignore file names with a line such as !.env is exempt.
 type Source struct {
@@ -35,9 +39,6 @@ type Source struct {
 	Context string
 	// Private are the paths of files that count as environment files, whatever their names.
 	Private []string
-	// IsSettings, if set, matches the files at the top of a directory that only the CLI reads. They stay behind, so that a change
-	// of a setting makes no new version.
-	IsSettings func(name string) bool
 }
 
 // title names the source in messages. The path of a built image is temporary.
@@ -153,7 +154,7 @@ func (p *packing) isLeftOut(name string, info fs.FileInfo) bool {
 		return true
 	case p.rules.Names(name), slices.Contains(p.layers, name):
 		return false
-	case p.root == p.Path && p.IsSettings != nil && p.IsSettings(name):
+	case p.root == p.Path && settingsName.MatchString(name) && exists(p.root, "paceline.yaml"):
 		return true
 	case IsEnvFile(file) && !isOfPackage(name), isAmong(p.local, info):
 		p.leftOut = append(p.leftOut, name)
