@@ -312,14 +312,38 @@ func TestACrashThatIsReportedLateCostsNoAttempt(t *testing.T) {
 	}
 }
 
+// taskFirst refuses alarms while its one task neither runs nor has succeeded. So the task is beside each crash that it can be.
+type taskFirst struct {
+	*fragileOwner
+	acceptsAlarms atomic.Bool
+}
+
+// SendTurn implements [durablekeys.TurnSender].
+func (p *taskFirst) SendTurn(ctx context.Context, run *durablekeys.Run) error {
+	if run.Kind == durablekeys.KindAlarm && !p.acceptsAlarms.Load() {
+		return fsm.Errorf(fsm.Unavailable, "", "", "the key has no owner")
+	}
+	if run.Kind != durablekeys.KindTask {
+		return p.fragileOwner.SendTurn(ctx, run)
+	}
+
+	hasBegun := time.AfterFunc(10*time.Second, func() { p.acceptsAlarms.Store(true) }) // it may first wait for an owner
+	defer hasBegun.Stop()
+
+	err := p.fragileOwner.SendTurn(ctx, run)
+	p.acceptsAlarms.Store(err == nil)
+	return err
+}
+
 func TestALongTaskIsNotParkedForAnAlarmThatCrashes(t *testing.T) {
 	tier.Require(t, tier.CI)
 	withKind(t, durablekeys.KindAlarm, func(_ *testing.T, w *trial) {
 		o := w.useFragileOwner(exits, durablekeys.KindAlarm, durablekeys.KindTask)
-		o.othersTake = 90 * time.Second
+		o.othersTake = 3 * time.Minute
+		w.useProgram(&taskFirst{fragileOwner: o})
 		w.post("bystander", start(1, `{"timeout": 600}`))
 		w.schedule(time.Second, poison)
-		pass(7 * time.Minute)
+		pass(12 * time.Minute)
 		o.wantEndings(durablekeys.MaxCrashes)
 		w.wantResults("bystander", `"paid"`)
 	})
@@ -330,11 +354,12 @@ func TestSuspectsThatWaitKeepNoOtherTaskFromAFreeSlot(t *testing.T) {
 	withKind(t, durablekeys.KindTask, func(_ *testing.T, w *trial) {
 		const suspects = 70
 		w.setTaskConcurrency(suspects)
-		o := w.useFragileOwner(exits, "", w.kind)
+		w.useFragileOwner(exits, "", w.kind)
 		w.post("a", start(suspects, `{}`))
 		pass(time.Second)
 		w.setTaskConcurrency(2)
-		o.replace("i1", exits)
+		exits(w.world, "i1")
+		w.Run(group, "i2", "worker", "127.0.0.1:1", fsm.Healthy) // at once, so that the suspects' jobs are in its lanes
 		pass(10 * time.Second)
 
 		// One suspect takes twenty seconds, and the others wait. The new task takes as long.
