@@ -163,7 +163,8 @@ func TestACustomersHangingTasksLeaveASlotToOthers(t *testing.T) {
 		w.takes(only(time.Hour, func(run turn) bool { return isTask(run) && run.Key == "customer" }))
 		w.startTasks(300, "customer")
 		for _, order := range prefixed("order", 5) {
-			if ahead := w.runsAheadOf(order, 61*time.Second); len(ahead) > 0 {
+			// If both slots are freed at one moment, the other run may reach the program first.
+			if ahead := w.runsAheadOf(order, 61*time.Second); ahead["customer"] > 1 {
 				t.Errorf("%s has waited for %v", order, ahead)
 			}
 		}
