@@ -125,6 +125,7 @@ func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *
 	}
 
 	o := folderOptions(cmd)
+	o.BeforeApply = s.save
 	o.BeforeWait = func(ctx context.Context, _ []fsm.PlanItem) (err error) {
 		for _, g := range groups {
 			err = cmp.Or(err, g.readAfter(ctx, cmd))

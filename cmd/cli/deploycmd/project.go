@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	dockerfile = "Dockerfile"
+	dockerfile   = "Dockerfile"
+	dockerignore = ".dockerignore"
 	// builtService is the service of a folder that has only a Dockerfile.
 	builtService = "web"
 	// maxProjectName leaves space for the service in the name of its group.
@@ -264,7 +265,7 @@ func (s *setup) draftDockerignore() error {
 		return nil
 	}
 
-	file := filepath.Join(s.dir, ".dockerignore")
+	file := filepath.Join(s.dir, dockerignore)
 	err := cmp.Or(drafts.AddLine(file, filepath.Base(s.folder.Project.Files()[0])), drafts.AddLine(file, filecmd.OverlayFile("*")))
 	if err != nil {
 		return exit.Usagef("cannot add the settings to %s: %v", file, err)

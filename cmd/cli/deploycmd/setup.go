@@ -83,7 +83,7 @@ func newSetup(env *command.Env, c *client.Client, cmd *cobra.Command, dir string
 	return s, nil
 }
 
-// run returns the folder with its new settings. It saves them, unless this is a dry run.
+// run returns the folder with its new settings, which [setup.save] writes. It writes only the [dockerignore], which the build reads.
 func (s *setup) run(ctx context.Context) (*filecmd.Folder, error) {
 	if err := s.read(ctx); err != nil {
 		return nil, err
@@ -112,7 +112,11 @@ func (s *setup) run(ctx context.Context) (*filecmd.Folder, error) {
 			return nil, err
 		}
 	}
-	return folder, s.save()
+
+	if s.isDryRun {
+		return folder, s.save()
+	}
+	return folder, s.saveFile(filepath.Join(s.dir, dockerignore))
 }
 
 // read reads the cluster and the folder, and chooses the file for the changes. A cluster with a name gets them in its overlay, so
@@ -270,19 +274,30 @@ func listOf[T any](values []T) string {
 	return "[" + strings.Join(texts, ", ") + "]"
 }
 
-// save writes the drafts.
+// save writes the drafts. A dry run only names them.
 func (s *setup) save() error {
 	for _, path := range slices.Sorted(maps.Keys(s.env.In.Drafts)) {
 		if s.isDryRun {
 			s.env.Out.Notef("a deploy would save %s", path)
-			continue
+		} else if err := s.saveFile(path); err != nil {
+			return err
 		}
-
-		if err := userfile.WriteReport(path, []byte(s.env.In.Drafts[path])); err != nil {
-			return exit.AsWriteFailure(err)
-		}
-		s.env.Out.Notef("saved %s; commit it with your code", path)
 	}
+	return nil
+}
+
+// saveFile writes the draft of a file, if it has one.
+func (s *setup) saveFile(path string) error {
+	text, hasDraft := s.env.In.Drafts[path]
+	if !hasDraft {
+		return nil
+	}
+
+	if err := userfile.WriteReport(path, []byte(text)); err != nil {
+		return exit.AsWriteFailure(err)
+	}
+	delete(s.env.In.Drafts, path)
+	s.env.Out.Notef("saved %s; commit it with your code", path)
 	return nil
 }
 

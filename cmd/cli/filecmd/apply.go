@@ -147,6 +147,12 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	if err := uploadArtifacts(ctx, out, c, f.artifacts); err != nil {
 		return err
 	}
+	if f.beforeApply != nil {
+		if err := f.beforeApply(); err != nil {
+			return err
+		}
+	}
+
 	req.Plan = plan.Hash
 	if plan.Hash != "" { // a plan without changes has no hash
 		applied, err := f.redacted(c.Apply(ctx, req, client.Capture(&meta)))

@@ -104,6 +104,8 @@ func (d *Folder) Items(kind string) []Item {
 type FolderOptions struct {
 	Plan                                                      string
 	IsDryRun, Detach, WaitsForWatch, ChangeVolumes, AdoptData bool
+	// BeforeApply is called once the plan is accepted and the programs are uploaded.
+	BeforeApply func() error
 	// BeforeWait is called once the plan is applied.
 	BeforeWait func(context.Context, []fsm.PlanItem) error
 }
@@ -114,7 +116,7 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 		return err
 	}
 
-	f := &fileFlags{isFolder: true, files: []string{d.Settings}, mayBuild: true, waitsForWatch: o.WaitsForWatch, beforeWait: o.BeforeWait, fleet: d.fleet}
+	f := &fileFlags{isFolder: true, files: []string{d.Settings}, mayBuild: true, waitsForWatch: o.WaitsForWatch, beforeApply: o.BeforeApply, beforeWait: o.BeforeWait, fleet: d.fleet}
 	defer f.stage.close()
 	if env.In.CanPrompt() {
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, d.name()) }

@@ -40,6 +40,8 @@ type fileFlags struct {
 	isApply, isUp bool
 	// isFolder is true for [Folder.Deploy], which always shows its plan.
 	isFolder bool
+	// beforeApply is [FolderOptions.BeforeApply], or nil.
+	beforeApply func() error
 	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
 	beforeWait func(context.Context, []fsm.PlanItem) error
 
