@@ -132,7 +132,8 @@ func (s *setup) draftServices(ctx context.Context) error {
 
 func isLikelyWebsite(e compose.Exposure) bool { return len(e.Public) > 0 && !e.IsDatabase }
 
-// draftRoute drafts the route of one service, and records it among the services.
+// draftRoute drafts the route of one service, and records it among the services. A published port does not choose among several
+// services, because it may be that of a developer's tool, such as a database's web console.
 func (s *setup) draftRoute(ctx context.Context, services []compose.Exposure) error {
 	var names, routed, likely []string
 	for _, e := range services {
@@ -140,12 +141,15 @@ func (s *setup) draftRoute(ctx context.Context, services []compose.Exposure) err
 		if e.IsRouted {
 			routed = append(routed, e.Service)
 		}
-		if isLikelyWebsite(e) || (len(services) == 1 && len(s.hosts) > 0) {
+		if !e.IsDatabase {
 			likely = append(likely, e.Service)
 		}
 	}
-	if len(routed) > 0 {
+	switch {
+	case len(routed) > 0:
 		likely = routed
+	case len(s.hosts) == 0 && !slices.ContainsFunc(services, isLikelyWebsite): // nothing says that the project is public
+		likely = nil
 	}
 
 	name, err := s.chooseService(ctx, names, likely)
