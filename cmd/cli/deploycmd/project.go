@@ -163,8 +163,10 @@ func (s *setup) draftRoute(ctx context.Context, services []compose.Exposure) err
 	if err != nil {
 		return err
 	}
-	if err := s.setExtension(name, "port", strconv.Itoa(port)); err != nil {
-		return err
+	if !slices.Equal(e.Ports, []int{port}) { // a copy of its only port would not follow a change
+		if err := s.setExtension(name, "port", strconv.Itoa(port)); err != nil {
+			return err
+		}
 	}
 
 	wasRouted := e.IsRouted
