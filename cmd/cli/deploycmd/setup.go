@@ -185,7 +185,8 @@ func (s *setup) isNew() bool {
 	return !slices.ContainsFunc(s.folder.Groups(), func(name string) bool { return s.groups[name] != nil })
 }
 
-// draftGroups gives the hosts to a group of a paceline.yaml. Without hosts, the public groups of a new folder get the web port.
+// draftGroups gives the hosts to a group of a paceline.yaml. Without hosts, the group of --service gets the web port, or
+// else the public groups of a new folder.
 func (s *setup) draftGroups(ctx context.Context) error {
 	if len(s.publish) > 0 || s.containerPort != 0 {
 		return exit.Usagef("--publish and --container-port are for a Dockerfile or a Compose file, but this folder has a %s", filecmd.SettingsFile)
@@ -210,9 +211,12 @@ func (s *setup) draftGroups(ctx context.Context) error {
 
 	if len(s.hosts) == 0 {
 		var err error
+		if s.service != "" {
+			_, err = s.chooseService(ctx, public, nil)
+		}
 		for _, name := range public {
-			isChosen := s.service == "" || s.service == name
-			if isChosen && s.isNew() && s.hasWebPort && services[name]["hosts"] == nil && services[name]["listeners"] == nil {
+			isChosen := s.service == name || (s.service == "" && s.isNew())
+			if isChosen && s.hasWebPort && services[name]["hosts"] == nil && services[name]["listeners"] == nil {
 				err = cmp.Or(err, set(name, "listeners", fmt.Sprintf("[{port: 0}, {port: %d}]", webPort)))
 			}
 		}
