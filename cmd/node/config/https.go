@@ -19,7 +19,7 @@ const (
 
 // httpsFlags defines the flags of the listeners for services with HTTPS.
 func (c *Config) httpsFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.HTTPAddr, "http-addr", cmp.Or(c.HTTPAddr, Off), "listen address that redirects services with HTTPS and answers ACME challenges: host:port such as :80, \"on\" (--bind, at --port-base + 81) or \"off\"")
+	f.StringVar(&c.HTTPAddr, "http-addr", cmp.Or(c.HTTPAddr, Off), "listen address that redirects services with HTTPS, answers ACME challenges, and serves the HTTP services that listen on its port: host:port such as :80, \"on\" (--bind, at --port-base + 81) or \"off\"")
 	f.StringVar(&c.HTTPSAddr, "https-addr", cmp.Or(c.HTTPSAddr, Off), "listen address for services with HTTPS: host:port such as :443, \"on\" (--bind, at --port-base + 43) or \"off\"")
 }
 
