@@ -52,6 +52,7 @@ func newLaterWire() *wire {
 	remote.NewUsage(w).Serve(local{})
 	remote.NewCallers(w, "m1", nil).Serve(func(context.Context, string, netip.AddrPort, netip.AddrPort) string { return "web-1" })
 	remote.NewVolumes(w).ServeSync(func(string, string, uint64) error { return nil })
+	remote.ServeInterpreters(w, func() map[string]bool { return map[string]bool{"node": false, "python3": true} })
 	return w
 }
 
@@ -66,6 +67,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 	_ = remote.NewVolumes(w).Sync(ctx, &fsm.Node{Name: "n2", Incarnation: 1}, "db", "load-1")
 	_, _ = remote.NewLosses(w).Acknowledge(ctx, "n2")
 	remote.NewCallers(w, "m1", membersAt("127.0.0.1:7701", "127.0.0.2:7701")).Find(ctx, "db", callerFrom, callerTo)
+	remote.Interpreters(ctx, w)
 	// The clients of these have tests of their own.
 	_, _ = w.Call(ctx, "n2", "connect", []byte("web-1"))
 	_, _ = w.Call(ctx, "n2", "diagnosis-report", []byte(`{"after":1,"last":2}`))
@@ -82,6 +84,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 		`sync-volumes {"group":"db","loadId":"load-1","incarnation":1} -> null`,
 		"acknowledge-losses  -> 2",
 		`caller {"machine":"m1","service":"db","from":"127.0.0.1:40000","to":"127.0.0.1:5432"} -> web-1`,
+		`interpreters  -> {"node":false,"python3":true}`,
 		`connect web-1 -> false`,
 		`diagnosis-report {"after":1,"last":2} -> {"clock":"2030-01-01T12:00:00Z"}`,
 		`shard-requests {"over":5,"keyspaces":["rooms"]} -> {"reports":{"rooms":{"layout":{"created":1,"generation":2,"shards":4},"span":5,"requests":{"3":9}}}}`,
