@@ -218,6 +218,7 @@ var wholeLists = map[string]string{
 	"export":                 "a part could be taken for the whole, and prune the rest",
 	"export-durable-keys":    "it streams all of them",
 	"export-keys":            "it streams all of them",
+	"list-durable-backlogs":  "it is a ranking, whose order changes between requests",
 	"list-instance-checks":   "a node keeps only the last few",
 	"list-set-aside":         "it is gathered from all nodes, and an admin deletes the copies",
 	"preview-drain":          "it is one plan",

@@ -149,7 +149,11 @@ func TestEveryRouteRespondsToALargeUpload(t *testing.T) {
 	tier.Require(t, tier.CI)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	serveOn(t, newAPI(t, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) }), smallBuffers{l.(*net.TCPListener)})
+	configure := func(c *httpapi.Config) {
+		c.TokenFile = tokenFile(t, goodTokens)
+		c.Secrets = recoverableSecrets{}
+	}
+	serveOn(t, newAPI(t, configure), smallBuffers{l.(*net.TCPListener)})
 	addr := l.Addr().String()
 
 	for _, r := range httpapi.Routes() {

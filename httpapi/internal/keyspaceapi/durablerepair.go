@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 )
 
 const (
@@ -44,7 +45,7 @@ func (h *DurableHandlers) RepairRoutes() []*api.Route {
 		{ID: "list-durable-backlogs", Method: http.MethodGet, Path: keyspace + "/durable-backlogs", Tag: tag,
 			Summary: "List the durable keys with the most unfinished tasks; from feature level 17",
 			Access:  api.Viewer, Data: api.DataRead, Noted: true, Answer: client.List[client.DurableBacklog]{}, Handle: h.withDurableData(h.listDurableBacklogs),
-			Query: []api.Param{{Name: "limit", Kind: "integer", Doc: "How many keys to list, up to 1,000; 100 by default."}}},
+			Query: []api.Param{{Name: "limit", Kind: "integer", Least: 1, Most: limits.MaxPage, ByDefault: limits.DefaultPage, Doc: "How many keys to list, up to 1,000; 100 by default."}}},
 		{ID: "export-durable-keys", Method: http.MethodGet, Path: keyspace + "/durable-export", Tag: tag,
 			Summary: "Stream durable keys with their values and alarms, each key at one moment, as one JSON object per line",
 			Access:  api.Viewer, Data: api.DataRead, Noted: true, Stream: true, Answer: client.DurableExportPage{}, Produces: api.TypeJSONLines, Handle: h.keys.withKeys(h.exportDurableKeys),
