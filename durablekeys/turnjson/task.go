@@ -45,9 +45,7 @@ func isZero(value []byte) bool {
 // readTasks reads the members of a reply that start, cancel or end tasks.
 func (r *Reply) readTasks(o object) (err error) {
 	r.Result = o["result"]
-	if !isZero(o["retryAfter"]) {
-		r.retryAfter = o["retryAfter"]
-	}
+	r.retryAfter = o["retryAfter"]
 	if !isZero(o["error"]) {
 		if r.Error, err = o.text("error"); err != nil {
 			return err
@@ -139,7 +137,7 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 	switch {
 	case !isZero(r.Result) || r.Error != "":
 		return errors.New("it has result or error, which only the reply to a task may have; a client's response has status and body")
-	case r.retryAfter != nil:
+	case !isZero(r.retryAfter):
 		return errors.New("it has retryAfter, which only the reply to a task may have; a client's response has the header Retry-After")
 	case !r.HasTasks():
 		return nil
@@ -189,6 +187,7 @@ func ParseTaskReply(text []byte, now time.Time) (*Reply, error) {
 }
 
 // readRetry makes a reply that asks for a later try a failure, unless it has a result: that task has done its work.
+// A pause of 0 asks for one too, because programs compute it, and giving up would lose their work.
 func (r *Reply) readRetry(now time.Time) (err error) {
 	hasSucceeded := r.Status/100 == 2 && r.Error == "" && !isZero(r.Result)
 	if r.retryAfter == nil || hasSucceeded {
@@ -207,6 +206,10 @@ func (r *Reply) readRetry(now time.Time) (err error) {
 
 // parseRetryAfter reads seconds, or the text of a provider's Retry-After. The provider chooses it, so one out of range is cut to the range.
 func parseRetryAfter(value []byte, now time.Time) (time.Duration, error) {
+	if isZero(value) {
+		return 0, nil
+	}
+
 	text := string(value)
 	if value[0] == '"' {
 		text = strings.TrimSpace(valuejson.Unquote(value))
