@@ -25,7 +25,7 @@ func (w Work) isCommonFailure() bool {
 func tasksRetrying(d *diagnosis, g *groupWork) {
 	w := SumWork(g.reports, g.Name, durablekeys.KindTask)
 	if w.Failing > 0 && d.firstFound(g.Name, codeTasksFailing) == (identity{}) {
-		d.report(g.Name, w.Since, "find their keys with `paceline durable list "+g.Name+" --failing`, and their errors with `paceline durable tasks "+g.Name+" KEY`",
+		d.report(g.Name, w.Since, "find their keys and errors with `paceline durable tasks "+g.Name+"`",
 			"group %s is retrying %s; few of its keys have begun to fail, so the cause is probably a server that only they call", g.Name, format.Count(w.Failing, "task"))
 	}
 }

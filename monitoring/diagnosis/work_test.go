@@ -140,6 +140,9 @@ func TestOnlyACommonFailureOfTasksIsAProblem(t *testing.T) {
 		if !exists || len(found) != 1 || !strings.Contains(p.Message, k.want) {
 			t.Errorf("%s has the findings %v", name, found)
 		}
+		if k.code != "tasks_gave_up" {
+			contains(t, p.Hint, "their keys and errors with `paceline durable tasks lots`")
+		}
 	}
 }
 

@@ -52,7 +52,11 @@ type groupWork struct {
 
 // workFailing reports work that fails again and again, or waits for another version. The last failing kind gives the cause.
 func workFailing(d *diagnosis, g *groupWork) {
-	hint := "find their keys and errors with `paceline durable list " + g.Name + " --failing`, and the program's own with `paceline logs " + g.Name + "`; " +
+	listing := "paceline durable list " + g.Name + " --failing"
+	if g.kinds[0] == taskWork {
+		listing = "paceline durable tasks " + g.Name
+	}
+	hint := "find their keys and errors with `" + listing + "`, and the program's own with `paceline logs " + g.Name + "`; " +
 		"to retry, cancel or discard them, see docs/durable-operations.md#failing-alarms-and-messages"
 
 	var total Work
