@@ -12,6 +12,12 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// parkedKey has a parked task and no message, and cannot be deleted.
+const parkedKey = "crasher"
+
+// failingTask is the ID of each key's task that fails.
+const failingTask = "1a2b3c4d5e6f708192a3b4c5d6e7f809"
+
 // Repairer records the valid repairs, and changes nothing. Each key has revision 7, and two messages, of which one fails.
 // Deleting a key that [Inspector] lacks succeeds with any condition.
 type Repairer struct {
@@ -39,6 +45,12 @@ func (r *Repairer) Repair(_ context.Context, _ *fsm.Keyspace, repairs []durablek
 		switch err := entries.CheckRepair(&repair); {
 		case err != nil:
 			results[n].Err = err
+		case repair.Key == parkedKey && repair.Action.Deletes():
+			results[n].Err = fsm.Errorf(fsm.Conflict, "", "", "the key has unfinished tasks: 2")
+		case repair.Key == parkedKey && repair.Action == durablekeys.RetryMessages:
+			results[n].Revision = 7
+		case repair.Key == parkedKey && repair.Message != "" && repair.Message != failingTask:
+			results[n].Err = fsm.Errorf(fsm.NotFound, "", "", "the key has no task %q", repair.Message)
 		case repair.IfRevision != nil && *repair.IfRevision != 7 && !deletesNothing:
 			results[n].Err = fsm.Errorf(fsm.StaleRevision, "", "", "the key has revision 7")
 		default:
@@ -68,14 +80,17 @@ func (*Repairer) Messages(_ context.Context, _ *fsm.Keyspace, _, cursor string, 
 }
 
 // Tasks implements [durablekeys.Repairer]. Each key has a task that fails, and a result.
-func (*Repairer) Tasks(_ context.Context, _ *fsm.Keyspace, _, cursor string, limit int) (list []durablekeys.WaitingTask, next string, _ error) {
+func (*Repairer) Tasks(_ context.Context, _ *fsm.Keyspace, key, cursor string, limit int) (list []durablekeys.WaitingTask, next string, _ error) {
 	at := time.Unix(2e9, 0).UTC()
 	list = []durablekeys.WaitingTask{
 		{
-			ID: "1a2b3c4d5e6f708192a3b4c5d6e7f809", Name: "x\x1b[2J", JSON: `{"total":5}`, Since: at, Timeout: time.Minute,
+			ID: failingTask, Name: "x\x1b[2J", JSON: `{"total":5}`, Since: at, Timeout: time.Minute,
 			Attempts: 5, Used: 2, Failures: 2, LastError: "status 500", NextTry: at.Add(time.Minute),
 		},
 		{ID: "2b3c4d5e6f708192a3b4c5d6e7f8091a", JSON: "null", IsEnded: true, Result: `"paid"`, Since: at, Timeout: time.Minute, Attempts: 5},
+	}
+	if key == parkedKey {
+		list[0].LastError = durablekeys.DescribeFailure(durablekeys.StatusParked)
 	}
 
 	list = slices.DeleteFunc(list, func(t durablekeys.WaitingTask) bool { return t.ID <= cursor })

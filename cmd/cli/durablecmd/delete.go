@@ -180,7 +180,8 @@ func deleteIf(ctx context.Context, c *client.Client, group, key string, action d
 	switch {
 	case client.CodeOf(err) != fsm.Conflict:
 	case strings.Contains(result.Problem.Detail, "unfinished tasks"):
-		result.Problem.Hint = "see them with `paceline durable tasks`; wait until they have ended, or run `paceline durable cancel-tasks --all --discard`"
+		operands := group + " " + output.ShellWord(key)
+		result.Problem.Hint = "see them with `paceline durable tasks " + operands + "`; wait until they have ended, or run `paceline durable cancel-tasks " + operands + " --all --discard`"
 	default:
 		result.Problem.Hint = "see them with `paceline durable messages`; wait until they are delivered, or add --discard-messages"
 	}

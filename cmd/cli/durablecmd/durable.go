@@ -79,7 +79,7 @@ func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 		return out.Stamp(a.At) + ", being delivered"
 	}
 
-	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), a.LastError, out.Relative(a.NextTry))
+	return fmt.Sprintf("%s, failed %s %s", out.Stamp(a.At), format.Count(a.Failures, "time"), describeLastFailure(out, a.LastError, a.NextTry))
 }
 
 func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string {
@@ -90,7 +90,7 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 	parts := make([]string, len(outbox.Failing))
 	for n, m := range outbox.Failing {
 		to := receiverText(m.ToGroup, output.ExactKey(m.To, m.ToBase64))
-		parts[n] = fmt.Sprintf("to %s, failed %s (%s), next try %s", to, format.Count(m.Failures, "time"), m.LastError, out.Relative(m.NextTry))
+		parts[n] = fmt.Sprintf("to %s, failed %s %s", to, format.Count(m.Failures, "time"), describeLastFailure(out, m.LastError, m.NextTry))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -70,6 +70,12 @@ func durableDiscard(env *command.Env) *cobra.Command {
 				return exit.Usagef("--to-group needs the name of a group, and --to")
 			}
 
+			if kindName == durablekeys.KindTask {
+				if id, err = expandTaskID(ctx, c, args[0], args[1], id); err != nil {
+					return err
+				}
+			}
+
 			change := changeOf(args[1], kind.discard)
 			change.Message, change.ToGroup = id, toGroup
 			change.To, change.ToBase64 = textOrBase64(to)

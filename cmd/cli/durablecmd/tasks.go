@@ -3,6 +3,7 @@ package durablecmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,8 @@ func taskView(out *output.Printer, showsKey bool) output.View[client.DurableTask
 					return "error: " + output.Abbreviate(t.Error)
 				case t.Ended:
 					return "result: " + abbreviateJSON(t.Result, out.Format == "wide")
+				case isParked(t.LastError):
+					return "parked"
 				case t.Failures == 0 && t.Since.After(time.Now()):
 					return "due " + out.Relative(t.Since)
 				}
@@ -132,18 +135,46 @@ func durableCancelTasks(env *command.Env) *cobra.Command {
 			if discards {
 				action, done = durablekeys.DiscardTasks, "discarded"
 			}
+			wholeID, err := expandTaskID(ctx, c, args[0], args[1], id)
+			if err != nil {
+				return err
+			}
+
 			change := changeOf(args[1], action)
-			change.Message = id
+			change.Message = wholeID
 			return repairWork(ctx, env.Out, c, args[0], change, done+" %s", "task")
 		})
 	cmd.Long = cmd.Short + `.
 
 The key gets a result with the error "cancelled" for each task. The connection of a run that has begun is closed, but
 the task may still have an effect outside.`
-	cmd.Flags().StringVar(&id, "id", "", "cancel the task with this ID")
+	cmd.Flags().StringVar(&id, "id", "", "cancel the task with this ID, or with the short one that durable turns shows")
 	cmd.Flags().BoolVar(&isAll, "all", false, "cancel all tasks of the key")
 	cmd.Flags().BoolVar(&discards, "discard", false, "give the key no result, and also delete the results that are waiting")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
+}
+
+// expandTaskID returns the whole ID of the key's task for the short one that the history shows. Any other ID stays as it is.
+func expandTaskID(ctx context.Context, c *client.Client, group, key, id string) (string, error) {
+	if len(id) != shownID {
+		return id, nil
+	}
+
+	tasks, err := command.AllPages(ctx, func(ctx context.Context, opts ...client.Option) (*client.List[client.DurableTask], error) {
+		return c.ListDurableTasks(ctx, group, key, opts...)
+	})
+	if err != nil {
+		return "", err
+	}
+
+	tasks = slices.DeleteFunc(tasks, func(t client.DurableTask) bool { return !strings.HasPrefix(t.ID, id) })
+	switch len(tasks) {
+	case 0:
+		return id, nil
+	case 1:
+		return tasks[0].ID, nil
+	}
+	return "", exit.Usagef("the IDs of %d tasks begin with %s", len(tasks), id).WithHint("`paceline durable tasks` lists the whole IDs")
 }
 
 func countUnlessZero(n int) string {

@@ -60,7 +60,16 @@ func retryVerb(env *command.Env, name, short, example string, kindName *string) 
 			if err != nil {
 				return err
 			}
-			return repairWork(ctx, env.Out, c, args[0], changeOf(args[1], kind.retry), "made %s due", "failing "+kind.noun)
+
+			noun := "failing " + kind.noun
+			count, err := applyToAll(ctx, c, args[0], changeOf(args[1], kind.retry), noun)
+			if err != nil {
+				return err
+			}
+			if count == 0 && *kindName == durablekeys.KindMessage {
+				env.Out.Notef("for the key's tasks, add --kind task; for its closing turns, --kind close; for its alarm, use `paceline durable ring`")
+			}
+			return env.Out.Say("made %s due", format.Count(count, noun))
 		})
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
@@ -93,5 +102,17 @@ func failuresCell(out *output.Printer, failures int, lastError string, nextTry t
 	if failures == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d (%s), next try %s", failures, lastError, out.Relative(nextTry))
+	return fmt.Sprintf("%d %s", failures, describeLastFailure(out, lastError, nextTry))
+}
+
+// describeLastFailure returns an error with the time of the next try. Parked work gets no try then, so it has no time.
+func describeLastFailure(out *output.Printer, lastError string, nextTry time.Time) string {
+	if isParked(lastError) {
+		return "(" + lastError + ")"
+	}
+	return fmt.Sprintf("(%s), next try %s", lastError, out.Relative(nextTry))
+}
+
+func isParked(lastError string) bool {
+	return lastError == durablekeys.DescribeFailure(durablekeys.StatusParked)
 }

@@ -134,7 +134,8 @@ function timeOf(at) {
  * @param {Tries} tries
  */
 export function describeFailures({ failures = 0, lastError = 'no response', nextTry }) {
-  return `failed ${count(failures, 'time')} (${lastError}), next try ${stamp(nextTry)}`
+  const failed = `failed ${count(failures, 'time')} (${lastError})`
+  return lastError.startsWith('parked until the next version') ? failed : `${failed}, next try ${stamp(nextTry)}`
 }
 
 /** @param {Alarm} alarm */
