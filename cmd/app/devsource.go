@@ -106,6 +106,7 @@ func (o *devOptions) environment(i int) (env node.Environment) {
 	}
 
 	env.ObserveTurn = o.programs.ObserveTurn
+	env.WrapTurnSender = o.programs.WrapTurnSender
 	if i == 0 {
 		env.Drivers = append(env.Drivers, o.programs.Driver())
 	}

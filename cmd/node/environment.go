@@ -51,6 +51,8 @@ type Environment struct {
 	WrapTurnStore func(turns.Store) turns.Store
 	// WrapTurnCluster does the same for what they see of the cluster.
 	WrapTurnCluster func(turns.Cluster) turns.Cluster
+	// WrapTurnSender lets dev change the outcomes of the turns that the proxy sends.
+	WrapTurnSender func(durablekeys.TurnSender) durablekeys.TurnSender
 	// ObserveTurn is [turns.Config].Observe.
 	ObserveTurn func(turns.Outcome)
 	// InternalPorts takes their place for the agent, which launches an owner of durable keys only once its port is open.

@@ -61,6 +61,9 @@ func (n *Node) scheduleKeys() error {
 	if delivery.Alarms == nil && n.proxy != nil {
 		delivery.Turns, delivery.Alarms = n.proxy, n.proxy
 	}
+	if delivery.Turns != nil && n.env.WrapTurnSender != nil {
+		delivery.Turns = n.env.WrapTurnSender(delivery.Turns)
+	}
 	keys.Schedule(delivery)
 
 	awaitRequests := func(ctx context.Context) {

@@ -22,6 +22,8 @@ import (
 const (
 	// lastWords is how long a failed request waits for the program's exit and output, which explain the failure.
 	lastWords = 100 * time.Millisecond
+	// exitWait replaces it for a task that has lost its connection, because an exit that is noticed too late costs an attempt.
+	exitWait = 2 * time.Second
 	// maxRuns bounds the runs of one request, which may be what changes the files.
 	maxRuns = 5
 	// maxTurn bounds the body of a turn. It is far above what Paceline sends.
@@ -32,6 +34,13 @@ const (
 var silentLog = log.New(io.Discard, "", 0)
 
 var errNotListening = errors.New("nothing listens")
+
+// badReply is the error for a complete response to a turn that is no valid reply.
+type badReply struct {
+	error
+	// isJSON says that the response has the status 200 and well-formed JSON.
+	isJSON bool
+}
 
 // exchange is one request at the relay.
 type exchange struct {
@@ -65,7 +74,7 @@ func (r *relay) attempt(x *exchange, t *target, leave func()) (isRepeated bool) 
 		return false
 	}
 	if len(t.addresses) == 0 {
-		x.refuse(http.StatusServiceUnavailable, t.secrets.Text(t.failure))
+		x.refuseAsDown(t.secrets.Text(t.failure))
 		return false
 	}
 
@@ -77,16 +86,28 @@ func (r *relay) attempt(x *exchange, t *target, leave func()) (isRepeated bool) 
 	case err == nil, x.request.Context().Err() != nil:
 		return false
 	case t.isAttached && errors.Is(err, errNotListening):
-		x.refuse(http.StatusServiceUnavailable, "nothing listens on "+t.addresses[0]+"; start the program in your debugger, with that port")
+		x.refuseAsDown("nothing listens on " + t.addresses[0] + "; start the program in your debugger, with that port")
 		return false
 	}
 
+	bad, hasResponded := errors.AsType[*badReply](err)
+	isLostTask := x.isTask() && !hasResponded
+	wait := lastWords
+	if isLostTask {
+		wait = exitWait
+	}
 	select {
 	case <-t.retired:
-	case <-time.After(lastWords):
+	case <-time.After(wait):
 	}
-	if r.isOutdated(t) && x.isRepeatable() {
+
+	isOutdated := r.isOutdated(t)
+	if isOutdated && x.isRepeatable() {
 		return true
+	}
+	if isLostTask && (isOutdated || !isListening(x.request.Context(), t.addresses)) {
+		x.excuseTask()
+		return false
 	}
 
 	switch {
@@ -95,7 +116,10 @@ func (r *relay) attempt(x *exchange, t *target, leave func()) (isRepeated bool) 
 	case errors.Is(err, io.EOF):
 		err = errors.New("it has closed the connection without a response")
 	}
-	text := "the program has failed: " + strings.TrimSpace(err.Error()) + "\n\n" + r.output.since(offset)
+	text := "the program has failed: " + strings.TrimSpace(err.Error())
+	if !hasResponded || !bad.isJSON { // a handler that has replied with JSON has not thrown, so a traceback is another turn's
+		text += "\n\n" + r.output.since(offset)
+	}
 	x.refuse(http.StatusBadGateway, t.secrets.Text(text))
 	return false
 }
@@ -176,6 +200,15 @@ func dialAny(ctx context.Context, addresses []string) (net.Conn, error) {
 	return nil, fmt.Errorf("%w on %s", errNotListening, addresses[0])
 }
 
+// isListening reports whether an address accepts a connection.
+func isListening(ctx context.Context, addresses []string) bool {
+	conn, err := dialAny(ctx, addresses)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return err == nil
+}
+
 func isStream(response *http.Response) bool {
 	kind := response.Header.Get("Content-Type")
 	return response.StatusCode == http.StatusSwitchingProtocols || strings.HasPrefix(kind, "text/event-stream")
@@ -195,13 +228,13 @@ func (x *exchange) bufferReply(response *http.Response) error {
 	}
 
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("its status is %d instead of 200\n\n%.2000s", response.StatusCode, body)
+		return &badReply{error: fmt.Errorf("its status is %d instead of 200\n\n%.2000s", response.StatusCode, body)}
 	}
 	if len(body) > durablekeys.MaxBody {
-		return fmt.Errorf("its reply has more than %d MiB", durablekeys.MaxBody>>20)
+		return &badReply{error: fmt.Errorf("its reply has more than %d MiB", durablekeys.MaxBody>>20)}
 	}
 	if _, err := turnjson.ParseReply(body, durablekeys.MaxResponse); err != nil {
-		return fmt.Errorf("its reply is not valid: %v\n\n%.2000s", err, body)
+		return &badReply{error: fmt.Errorf("its reply is not valid: %v\n\n%.2000s", err, body), isJSON: json.Valid(body)}
 	}
 
 	response.Body = io.NopCloser(bytes.NewReader(body))

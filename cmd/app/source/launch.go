@@ -296,8 +296,7 @@ func awaitListener(ctx context.Context, addresses []string, limit time.Duration)
 
 	backoff := async.Backoff{First: listenPoll, Max: 4 * listenPoll}
 	for pause := backoff.First; async.Sleep(ctx, pause); pause = backoff.Next(pause) {
-		if conn, err := dialAny(ctx, addresses); err == nil {
-			_ = conn.Close() // nothing was sent
+		if isListening(ctx, addresses) {
 			return true
 		}
 	}

@@ -39,4 +39,6 @@ func (x *exchange) passProgress(response *http.Response) (reply io.Reader, err e
 	}
 }
 
-func (x *exchange) isTask() bool { return x.request.UserAgent() == "paceline-"+durablekeys.KindTask }
+func (x *exchange) isTask() bool {
+	return x.turn != nil && x.request.UserAgent() == "paceline-"+durablekeys.KindTask
+}

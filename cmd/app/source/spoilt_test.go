@@ -25,6 +25,7 @@ import (
 type folder struct {
 	t        *testing.T
 	dir, url string
+	programs *source.Programs
 }
 
 func runScript(t *testing.T, script string, files map[string]string) folder {
@@ -46,6 +47,7 @@ func runScript(t *testing.T, script string, files map[string]string) folder {
 
 	instance, err := p.Driver().Start(t.Context(), driver.Spec{ID: "i1", Group: p.Groups()[0]})
 	f.must(err)
+	f.programs = p
 	f.url = "http://" + instance.Address
 
 	cluster, ended := source.Cluster{Scratch: t.TempDir(), Client: c}, make(chan error)
