@@ -51,8 +51,9 @@ const (
 	CancelTasks Action = "cancel-tasks"
 	// DiscardTasks deletes tasks and results, so that the key gets none.
 	DiscardTasks Action = "discard-tasks"
-	// RetryClosings makes the key's failing closing turns due now, and DiscardClosings deletes closing turns. Both need feature level 17.
-	RetryClosings   Action = "retry-closings"
+	// RetryClosings makes the key's failing closing turns due now. It needs feature level 17.
+	RetryClosings Action = "retry-closings"
+	// DiscardClosings deletes closing turns. It needs feature level 17.
 	DiscardClosings Action = "discard-closings"
 )
 
