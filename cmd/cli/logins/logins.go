@@ -176,11 +176,14 @@ func (s Store) Save(l *Login) error {
 	if err != nil {
 		return err
 	}
+	if l.Name == Default {
+		return l.SaveAt(path)
+	}
 
 	old, err := s.Get(l.Name)
 	logout := "if you no longer need that login, remove it: paceline logout --cluster " + l.Name
 	switch {
-	case l.Name == Default, errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
 	case old.Cluster != "" && old.Cluster != l.Cluster:
