@@ -158,10 +158,10 @@ func (b *buggyShard) Get(name string) (string, bool) {
 	return value, exists
 }
 
-// Scan implements [entries.Shard].
-func (b *buggyShard) Scan(from, prefix string, yield func(name, value string) bool) {
+// ScanLazily implements [entries.Shard].
+func (b *buggyShard) ScanLazily(from, prefix string, yield func(name string, value entries.LazyValue) bool) {
 	b.scansMessages = b.scansMessages || prefix[0] == 'm'
-	b.Shard.Scan(from, prefix, yield)
+	b.Shard.ScanLazily(from, prefix, yield)
 }
 
 // Put implements [entries.Shard].

@@ -185,7 +185,11 @@ func (t *turnLoad) drawReply(r *turnRun) {
 	case n < 4:
 		r.cancelsAlarm = true
 	}
-	if oneIn(4) { // a turn sends less than one message on average, so they die out
+
+	switch {
+	case t.w.opt.Bug == BugEarlyMessage && r.call != nil: // it needs a message that a cut-off leader can deliver by itself
+		r.sent = []*turnMessage{{sender: r, to: r.key}}
+	case oneIn(4): // a turn sends less than one message on average, so they die out
 		drawMessages(r)
 	}
 }
