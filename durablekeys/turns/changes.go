@@ -21,8 +21,8 @@ type Watcher interface {
 // AwaitChange waits until the node's state may differ from st, and returns false once ctx has ended. It runs no timer while
 // the state is unchanged, so a call that waits in an idle cluster costs no CPU.
 func AwaitChange(ctx context.Context, w Watcher, st *fsm.State) bool {
-	for range w.Watch(ctx, st.Index()) {
-		break // after an error, the state may have changed too
+	for range w.Watch(ctx, st.Index()) { //nolint:errcheck // after an error, the state may have changed too
+		break
 	}
 	return async.Tick(ctx, changeInterval)
 }
