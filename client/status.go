@@ -19,6 +19,8 @@ type Status struct {
 	Problems []StatusProblem `json:"problems"`
 	// Warnings need attention but do not harm clients yet. They do not fail `paceline status --check`.
 	Warnings []StatusProblem `json:"warnings,omitempty"`
+	// Gaps list what the cluster lacks for production. They are neither problems nor warnings, and no notifier reports them.
+	Gaps []StatusGap `json:"gaps,omitempty"`
 	// Unreported lists the nodes that did not report their recent traffic, so errors there may be missing from Problems.
 	Unreported []string      `json:"unreported,omitempty"`
 	Cluster    ClusterStatus `json:"cluster"`
@@ -100,6 +102,23 @@ type ProblemRef struct {
 	Code string `json:"code"`
 	// Name is the problem's name; omitted if it has none.
 	Name string `json:"name,omitempty"`
+}
+
+// Codes of a [StatusGap].
+const (
+	GapNoBackup      = "no_backup"
+	GapNoNotifier    = "no_notifier"
+	GapNoJoinAddress = "no_join_address"
+)
+
+// StatusGap is something that a cluster should have before it serves production.
+type StatusGap struct {
+	// Code is "no_backup", "no_notifier" or "no_join_address". A status has each code at most once.
+	Code string `json:"code"`
+	// Message says what is missing, in a sentence.
+	Message string `json:"message"`
+	// Command has the shell commands that close the gap, one on each line. Words in capitals stand for the user's own values.
+	Command string `json:"command"`
 }
 
 // States of a node that only [NodeSummary] has.
