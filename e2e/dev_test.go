@@ -108,13 +108,14 @@ func TestReadmeSession(t *testing.T) {
 	}
 }
 
-// TestReadmeSessionOfTheCart runs the handler and the commands of the README's first screen, in their order.
-// A function does what its reader does while `dev` runs, and at the prompt of `login`.
+// TestReadmeSessionOfTheCart runs the handler and the commands of the README's cart, in their order.
+// A function does what its reader does while `dev` runs. One node and a login stand in for `cluster create`.
 func TestReadmeSessionOfTheCart(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
-	blocks := strings.Split(repositoryFile(t, "README.md"), "```")
-	handler, commands := strings.TrimPrefix(blocks[1], "python\n"), strings.TrimPrefix(blocks[3], "sh\n")
+	blocks := strings.Split(readmeSection(t, "Keep state without a database"), "```")
+	handler := strings.TrimPrefix(blocks[1], "python\n")
+	commands := strings.TrimPrefix(blocks[3], "sh\n") + strings.TrimPrefix(blocks[5], "sh\n")
 	request := captures("`(curl .*?)`", blocks[4])[0]
 
 	out := alone(t, within+`
@@ -128,14 +129,15 @@ paceline() {
     until_ok curl -f localhost:7780/carts/anna
     `+request+`
     kill -INT $!; wait $! ;;
-  login)
-    HOME=$HOME/node env paceline agent --data-dir ~/data --advertise 10.0.0.1 --allow-artifacts --allow-unconfined >../node.log 2>&1 &
+  deploy)
+    HOME=$HOME/node env paceline agent --data-dir ~/data --advertise 10.0.0.1 --http-addr :80 --allow-artifacts --allow-unconfined >../node.log 2>&1 &
     until_ok env paceline health --ready
-    PACELINE_DATA_DIR=~/data env paceline token create anna --role admin | grep -o 'pl_[^ ]*' | env paceline "$@" ;;
+    PACELINE_DATA_DIR=~/data env paceline token create anna --role admin | grep -o 'pl_[^ ]*' | env paceline login https://10.0.0.1:7700
+    env paceline "$@" ;;
   *) env paceline "$@" ;;
   esac
 }
-`+commands+strings.Replace(request, "localhost", "10.0.0.1", 1))
+`+commands+strings.Replace(request, "localhost:7780", "10.0.0.1", 1))
 	if !strings.HasSuffix(out, `["tea"]`) || strings.Count(out, `["tea"]`) != 2 {
 		t.Errorf("the output is\n%s", out)
 	}

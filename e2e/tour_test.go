@@ -144,9 +144,14 @@ func checkSameState(term *terminal, nodes []*node) {
 // readmeSession returns the README's section on Docker.
 func readmeSession(t testing.TB) string {
 	t.Helper()
-	_, section, isThere := strings.Cut(repositoryFile(t, "README.md"), "\n## Start with Docker\n")
+	return readmeSection(t, "Watch a failover with Docker")
+}
+
+func readmeSection(t testing.TB, heading string) string {
+	t.Helper()
+	_, section, isThere := strings.Cut(repositoryFile(t, "README.md"), "\n## "+heading+"\n")
 	if !isThere {
-		t.Fatal("the README has no section on Docker")
+		t.Fatalf("the README has no section %q", heading)
 	}
 
 	section, _, _ = strings.Cut(section, "\n## ")

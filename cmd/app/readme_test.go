@@ -63,3 +63,33 @@ func TestReadmeCommandsHaveNoComments(t *testing.T) {
 		}
 	}
 }
+
+// The README's two commands differ from those that TestClusterOverSSH types only in their machines and their host.
+func TestReadmeShowsTheTestedWayToHTTPS(t *testing.T) {
+	read := func(path string) string {
+		raw, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(raw)
+	}
+
+	_, section, _ := strings.Cut(read(filepath.Join(repository, "README.md")), "\n## From empty servers to HTTPS\n")
+	commands := regexp.MustCompile(`(?m)^paceline .*`).FindAllString(shellBlock.FindString(section), -1)
+	if len(commands) != 2 {
+		t.Fatalf("the README has the commands %q, want two", commands)
+	}
+
+	var source strings.Builder
+	for _, file := range matching(t, repository, "e2e/apps/cluster*_test.go") {
+		source.WriteString(read(file))
+	}
+
+	operands := regexp.MustCompile(`( root@\S+| \S+\.example\.com)+$`)
+	for _, command := range commands {
+		// The test appends its own operands to a string that ends here.
+		if start := operands.ReplaceAllString(command, ""); !strings.Contains(source.String(), start+` "`) {
+			t.Errorf("no test of a cluster over SSH types %q", start)
+		}
+	}
+}
