@@ -106,7 +106,7 @@ func TestAVisitorKeepsTheSession(t *testing.T) {
 // startVarnish runs the manual's recipe in front of a proxy, and returns its address.
 func startVarnish(t *testing.T, host *harness.Cluster, varnishd, proxy string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/sessions.md")
+	page, err := os.ReadFile("../../docs/reference/sessions.md")
 	must(t, err)
 	_, rest, _ := strings.Cut(string(page), "```vcl\n")
 	recipe, _, _ := strings.Cut(rest, "```")
