@@ -121,8 +121,8 @@ func TestManualHasTheTable(t *testing.T) {
 	}
 
 	want := fmt.Sprintf("%d of these %d uses work.\n\n| software | works | fails (needs) |\n|---|---|---|\n%s\n", working, total, &rows)
-	if !strings.Contains(readFile(t, "../../docs/redis.md"), want) {
-		t.Errorf("docs/redis.md must contain:\n%s", want)
+	if !strings.Contains(readFile(t, "../../docs/reference/redis.md"), want) {
+		t.Errorf("docs/reference/redis.md must contain:\n%s", want)
 	}
 }
 
