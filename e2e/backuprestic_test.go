@@ -20,9 +20,9 @@ func TestResticRecipe(t *testing.T) {
 	full(t)
 	needs(t, "restic")
 
-	page, err := os.ReadFile("../docs/backup-and-recovery.md")
+	page, err := os.ReadFile("../docs/reference/backups.md")
 	must(t, err)
-	recipe := regexp.MustCompile("(?s)### Very large volumes\n.*?```sh\n(.*?)```").FindSubmatch(page)
+	recipe := regexp.MustCompile("(?s)### Dumps with restic\n.*?```sh\n(.*?)```").FindSubmatch(page)
 	if recipe == nil {
 		t.Fatal("the manual has no such recipe")
 	}
