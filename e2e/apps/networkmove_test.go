@@ -45,7 +45,7 @@ type movingCluster struct {
 	nodes []*server
 }
 
-// TestMoveToPrivateNetwork follows docs/upgrading.md for a cluster with public addresses, with the real systemd.
+// TestMoveToPrivateNetwork follows the step in CHANGELOG.md for a cluster with public addresses, with the real systemd.
 func TestMoveToPrivateNetwork(t *testing.T) {
 	skipUnlessSelected(t, "private")
 	c := &movingCluster{provider: startProvider(t)}
