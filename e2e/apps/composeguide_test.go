@@ -28,7 +28,7 @@ import (
 const (
 	guidePage = "../../docs/three-machines.md"
 	// guideCommands is what the page promises.
-	guideCommands = 7
+	guideCommands = 6
 
 	// nodeScript starts a node as `cluster create` does, which these machines cannot run because they lack sshd.
 	// Its arguments are the machine's address, and further lines of settings.
@@ -44,20 +44,21 @@ sudo systemctl enable --now paceline
 `
 )
 
-// guide executes the blocks of the manual's page for new users. Only `cluster create` and the addresses of the CA and of S3
-// are replaced, and sudo stands in for the login.
+// guide executes the blocks of the manual's page for new users. Only `cluster create` and the address of S3 are replaced.
+// The test chooses its own CA, for which a deploy asks nothing, and sudo stands in for the login.
 type guide struct {
 	hosts *hosts
 	// These are its blocks, in their order.
-	create, setUp                          string
-	newCart, settings, deployCart, session string
-	file, variables, apply                 string
+	create                      string
+	file, variables, deployShop string
+	deployCart, session         string
+	schedule                    string
 
 	directory, endpoint string
 	bucket              *s3mem.Backend
 }
 
-// TestThreeMachinesGuide takes the cart from `paceline new` to HTTPS and a backup, and then adds the containers.
+// TestThreeMachinesGuide takes the containers and the cart to HTTPS, and into a backup.
 func TestThreeMachinesGuide(t *testing.T) {
 	tier.Require(t, tier.Nightly)
 	skipUnlessSelected(t, "compose")
@@ -68,9 +69,10 @@ func TestThreeMachinesGuide(t *testing.T) {
 	units, err := filepath.Abs("../../deploy/systemd")
 	must(t, err)
 	g.startNodes(t, func(script string) string { return strings.Replace(script, "/usr/share/paceline", units, 1) })
-	g.configure(t)
-	g.runCart(t)
+	h.workstation().run(t, "sudo paceline certificate configure --acme-directory "+g.directory+" --acme-email ops@example.com")
 	g.runContainers(t)
+	g.runCart(t)
+	g.scheduleBackups(t)
 	g.checkBackup(t)
 }
 
@@ -79,7 +81,7 @@ func readGuide(t *testing.T, h *hosts) *guide {
 	must(t, err)
 
 	g := &guide{hosts: h}
-	fields := []*string{&g.create, &g.setUp, &g.newCart, &g.settings, &g.deployCart, &g.session, &g.file, &g.variables, &g.apply}
+	fields := []*string{&g.create, &g.file, &g.variables, &g.deployShop, &g.deployCart, &g.session, &g.schedule}
 	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != len(fields) {
 		t.Fatalf("%s has %d blocks, want %d", guidePage, len(blocks), len(fields))
@@ -88,14 +90,14 @@ func readGuide(t *testing.T, h *hosts) *guide {
 		*fields[k] = block[1]
 	}
 
-	scripts := g.create + g.setUp + g.newCart + g.deployCart + g.apply
-	typed := regexp.MustCompile(`(?s)<<END\n.*?\nEND|\\\n`).ReplaceAllString(scripts, "")
+	scripts := g.create + g.deployShop + g.deployCart + g.schedule
+	typed := strings.ReplaceAll(scripts, "\\\n", "")
 	if commands := strings.Count(typed, "\n"); commands != guideCommands || strings.ContainsAny(typed, ";&|") {
 		t.Errorf("%s has %d lines of commands, want %d simple ones", guidePage, commands, guideCommands)
 	}
 
-	for _, script := range []*string{&g.setUp, &g.deployCart, &g.apply} {
-		*script = regexp.MustCompile(`(?m)^paceline `).ReplaceAllLiteralString(*script, "sudo paceline ")
+	for _, script := range []*string{&g.deployShop, &g.deployCart, &g.schedule} {
+		*script = regexp.MustCompile(`(?m)^paceline (deploy|secret|backup) `).ReplaceAllString(*script, "sudo $0")
 	}
 	return g
 }
@@ -145,26 +147,18 @@ func (g *guide) startNodes(t *testing.T, adapt func(script string) string) {
 	first.run(t, "sudo paceline cluster recovery-key recovery.key")
 }
 
-// configure sets up certificates and backups.
-func (g *guide) configure(t *testing.T) {
-	script := strings.Replace(g.setUp, "--acme-email", "--acme-directory "+g.directory+" --acme-email", 1)
-	script = regexp.MustCompile(`--s3-endpoint \S+`).ReplaceAllLiteralString(script, "--s3-endpoint "+g.endpoint)
-	if !strings.Contains(script, g.directory) || !strings.Contains(script, g.endpoint) {
-		t.Fatalf("%s: cannot replace the CA and S3", guidePage)
+// scheduleBackups gives the first command the secret for which it asks.
+func (g *guide) scheduleBackups(t *testing.T) {
+	script := regexp.MustCompile(`--s3-endpoint \S+`).ReplaceAllLiteralString(g.schedule, "--s3-endpoint "+g.endpoint)
+	if !strings.Contains(script, g.endpoint) {
+		t.Fatalf("%s: cannot replace S3", guidePage)
 	}
-	g.hosts.workstation().run(t, "echo of-the-access-key >s3-key.txt\n"+script)
+	g.hosts.workstation().run(t, "echo of-the-access-key | "+script)
 }
 
 // runCart deploys the starter, sends the guide's request, and reads the cart through each node.
 func (g *guide) runCart(t *testing.T) {
 	h := g.hosts
-	h.workstation().run(t, g.newCart)
-
-	file := filepath.Join(h.dir, "cart", "paceline.yaml")
-	settings, err := os.ReadFile(file)
-	must(t, err)
-	edited := strings.Replace(string(settings), "\nservice:\n", "\nservice:\n"+g.settings, 1)
-	must(t, os.WriteFile(file, []byte(edited), 0o644))
 	h.workstation().run(t, g.deployCart)
 
 	request, want, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(g.session, "$ ")), "\n")
@@ -185,7 +179,7 @@ func (g *guide) runContainers(t *testing.T) {
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "compose", "guide"))))
 	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(g.file), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, ".env"), []byte(g.variables), 0o600))
-	h.workstation().run(t, "cd shop\n"+g.apply)
+	h.workstation().run(t, "cd shop\n"+g.deployShop)
 
 	g.awaitOnEachNode(t, "shop.example.com", "/cgi-bin/answer", "42")
 }

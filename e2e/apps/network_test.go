@@ -115,7 +115,7 @@ func startPublicNodes(t *testing.T, g *guide) {
 // deploy starts all applications at once. The guide's shop gets no HTTPS, because the hosts cannot reach a CA.
 func (c *publicCluster) deploy(t *testing.T, g *guide) {
 	dir := filepath.Join(c.hosts.dir, "shop")
-	file := regexp.MustCompile(`(?m)^ *https: true\n`).ReplaceAllString(g.file, "")
+	file := strings.Replace(g.file, "  web:\n", "  web:\n    x-paceline: {hosts: [shop.example.com], port: 8000}\n", 1)
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "compose", "guide"))))
 	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, ".env"), []byte(g.variables), 0o600))
@@ -127,7 +127,7 @@ func (c *publicCluster) deploy(t *testing.T, g *guide) {
 		paceline deploy billing checkout/python --command billing.py --path-prefix /customers --handles groups --senders checkout $flags
 		paceline deploy checkout checkout/python --command checkout.py --path-prefix /orders --handles tasks $flags`,
 		"paceline new chat --example chat --lang python; paceline deploy ./chat",
-		"cd shop\n" + g.apply,
+		"cd shop; sudo paceline apply -f compose.yaml --wait",
 		"cd " + c.set.dir() + "\n" + pageBlock(t, c.set.heading),
 	}
 	must(t, inParallel(scripts, func(script string) error {
