@@ -42,7 +42,7 @@ func (t *translation) setCompletion(s *service) {
 	switch {
 	case s.isTask:
 		g.MayComplete = true
-		t.introduce(!t.knownTemplate(s).IsJob(), t.at(s), "a task also runs again on compose up, and when a volume of it or of a dependency starts empty; after a failure it needs compose up, or paceline runs retry")
+		t.introduce(!t.knownTemplate(s).IsJob(), t.at(s), "a one-off service also runs again on compose up, and when a volume of it or of a dependency starts empty; after a failure it needs compose up, or paceline runs retry")
 	case policy.afterSuccess:
 	case isScaled || s.setName() != "":
 		t.note(at, "a service that is global, scales or belongs to a set is replaced after any exit, also with status 0")

@@ -21,7 +21,7 @@ func TestWhichServicesMayComplete(t *testing.T) {
 		{"always", web(`restart: always`), want{fields: is(mayComplete, "null")}},
 		{"unless stopped", web(`restart: unless-stopped`), want{fields: is(mayComplete, "null")}},
 		{"a condition goes first", web(`restart: always`, "    deploy: {restart_policy: {condition: none}}"), want{fields: is(mayComplete, "true")}},
-		{"a task", web(`restart: always`, "    x-paceline: {once: true}"), want{fields: is(mayComplete, "true"), note: "a task also runs again"}},
+		{"a task", web(`restart: always`, "    x-paceline: {once: true}"), want{fields: is(mayComplete, "true"), note: "a one-off service also runs again"}},
 		{"a published port", web(`ports: ["81:80"]`), want{fields: is(mayComplete, "true")}},
 		{"global", web(`deploy: {mode: global}`), want{fields: is(mayComplete, "null"), note: replaced}},
 		{"scaled", web(`x-paceline: {maxSize: 3}`), want{fields: is(mayComplete, "null"), note: replaced}},

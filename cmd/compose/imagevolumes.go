@@ -32,7 +32,7 @@ func (t *translation) requireVolumes(s *service) {
 
 	mayLoseFiles := !s.template.Container.RequireVolumes && (!isKnown || len(declared) > 0)
 	if mayLoseFiles && !t.keepsImageVolumes(s) && !s.choosesRequireVolumes() {
-		t.note(t.at(s), "a task, or a service with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
+		t.note(t.at(s), "a one-off service, or one with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
 	}
 
 	if !s.template.Container.RequireVolumes || s.template.Image == "" {

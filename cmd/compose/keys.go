@@ -65,7 +65,7 @@ func serviceRules() []Rule {
 		{"environment env_file env_file.[].path env_file.[].required env_file.[].format", Honoured, "the template's variables"},
 		{"extends extends.file extends.service profiles", Honoured, "resolved by the CLI; see `--profile`"},
 		{"depends_on depends_on.* depends_on.*.condition depends_on.*.required", Honoured,
-			"a new version waits for the other service. One that others await with `service_completed_successfully` is [a task](../compose.md#migrations)"},
+			"a new version waits for the other service. One that others await with `service_completed_successfully` is [one-off](../compose.md#migrations)"},
 		{"depends_on.*.restart", NoEffect, "a service keeps running when one that it depends on is replaced"},
 		{"healthcheck healthcheck.test healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.start_interval", Honoured,
 			"a check inside the container, [with Docker's timing](../drivers.md#checks-with-dockers-timing); by default the image's. A container that fails the file's check is replaced. " +

@@ -36,7 +36,7 @@ func TestADifferenceIsNewsWhenAServiceGainsItsKey(t *testing.T) {
 		"gets no swap":                      web(`mem_limit: 64m`),
 		"with replicas has one address":     web(`scale: 2`),
 		"without the client's address":      web(`ports: ["81:80"]`),
-		"is a task":                         web(`x-paceline: {once: true}`),
+		"is one-off":                        web(`x-paceline: {once: true}`),
 		"must announce names":               web(`restart: always`, "  db: {image: db, environment: [CASSANDRA_SEEDS=db]}"),
 		"only exit status 0 is final":       web(`restart: always`, "  job: {image: job}"),
 	} {

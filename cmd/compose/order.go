@@ -98,7 +98,7 @@ func (t *translation) setDependencies(s *service) {
 			until = fsm.UntilHealthy
 		}
 		if other.isTask && s.DependsOn[name].Condition != types.ServiceConditionCompletedSuccessfully {
-			t.note(t.at(s, "depends_on", name), "service %s starts only after %s has completed, because that is a task", s.Name, name)
+			t.note(t.at(s, "depends_on", name), "service %s starts only after %s has completed, because that is a one-off service", s.Name, name)
 		}
 		if !s.DependsOn[name].Required {
 			t.note(t.at(s, "depends_on", name, "required"), "service %s waits for %s also if that fails, although it is not required", s.Name, name)

@@ -46,7 +46,7 @@ func (t *translation) setSize(s *service) {
 		g.MinSize, g.MaxSize = 0, 0
 		s.template.RunFirst = &fsm.RunSpec{OwnCommand: true}
 		t.introduce(!t.knownTemplate(s).IsJob(), t.at(s),
-			"service "+s.Name+" is a task: it runs once for each of its versions, for at most an hour; if it is a server, set x-paceline.once to false")
+			"service "+s.Name+" is one-off: it runs once for each of its versions, for at most an hour; if it is a server, set x-paceline.once to false")
 	case mode == "global":
 		g.MinSize, g.MaxSize, g.EveryNode = 0, 0, true
 	}
