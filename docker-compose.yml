@@ -6,7 +6,7 @@
 #
 # The API and the web UI (/ui/) are then at http://127.0.0.1:7700, :7710 and :7720, and the
 # load balancers at :7780, :7781 and :7782. docs/tour.md shows what to try, and
-# docs/install.md lists all ports and variables.
+# docs/reference/cluster.md lists all ports and variables.
 
 x-node: &node
   image: ${PACELINE_IMAGE:-paceline:local}
