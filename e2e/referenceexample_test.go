@@ -36,7 +36,7 @@ func TestReferenceExample(t *testing.T) {
 	outputOf(t, "sh", "-ec", importNginx, filepath.Join(f.dir, "image"), nginx, label, image)
 
 	for round := range tier.Pick(1, 1, 20) {
-		if round > 0 { // as docs/reference-example.md says
+		if round > 0 { // as examples/autoscaling/README.md says
 			f.cli("group", "delete", "web-servers", "--wait")
 			f.cli("template", "delete", "web-server")
 		}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The reference example: an nginx group that scales on CPU, by curl alone. See docs/reference-example.md.
+# The reference example: an nginx group that scales on CPU, by curl alone. See examples/autoscaling/README.md.
 #
 #   paceline dev --docker --trust-deployers &
 #   examples/autoscaling/run.sh
