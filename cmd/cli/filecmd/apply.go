@@ -276,7 +276,7 @@ func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
 	for _, i := range plan.Items {
 		reasons = append(reasons, reasonOf(i))
 	}
-	reasons = append(reasons, f.reasonToReviewProject(plan))
+	reasons = append(reasons, f.reasonToReviewOverlay(plan), f.reasonToReviewProject(plan))
 	return strings.Join(slices.DeleteFunc(reasons, func(why string) bool { return why == "" }), "; ")
 }
 

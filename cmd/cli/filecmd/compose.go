@@ -128,7 +128,7 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 		return req, err
 	}
 
-	f.project = &composeProject{files: project, facts: facts, digests: digests, secrets: secrets, base: req, rollouts: map[string]int{}}
+	f.project = &composeProject{files: project, overlay: f.overlay, facts: facts, digests: digests, secrets: secrets, base: req, rollouts: map[string]int{}}
 	if err := f.project.translate(); err != nil {
 		return req, err
 	}

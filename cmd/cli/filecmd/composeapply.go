@@ -67,12 +67,12 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 		return nil, err
 	}
 
-	project, err := withOverlay(ctx, env, project, namerOf(ctx, env, c))
+	project, overlay, err := withOverlay(ctx, env, project, namerOf(ctx, env, c))
 	if err != nil {
 		return nil, err
 	}
 
-	f := &fileFlags{pull: a.Pull, isUp: true, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait}
+	f := &fileFlags{pull: a.Pull, isUp: true, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait, overlay: overlay}
 	defer f.stage.close()
 	if env.In.CanPrompt() {
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, project.Name) }

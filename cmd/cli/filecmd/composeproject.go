@@ -14,8 +14,9 @@ import (
 // composeProject is a Compose project whose artifacts are built and hashed. It is translated again when the nodes report more about
 // its images.
 type composeProject struct {
-	files *compose.Project
-	facts compose.Facts
+	files   *compose.Project
+	overlay overlayStamp
+	facts   compose.Facts
 	// digests are those of its uploads, by ID.
 	digests map[string]string
 	// secrets are the values to send, by name.
@@ -56,6 +57,7 @@ func (p *composeProject) translate() error {
 	}
 
 	for _, r := range result.Resources {
+		p.overlay.addTo(r.Kind, r.Fields)
 		raw, err := json.Marshal(r.Fields)
 		if err != nil {
 			return err

@@ -37,6 +37,7 @@ type Folder struct {
 	Settings string
 	// Project is nil unless its settings are a Compose project.
 	Project *compose.Project
+	overlay overlayStamp
 	fleet   fleet
 }
 
@@ -61,11 +62,11 @@ func ReadFolderFor(ctx context.Context, env *command.Env, c *client.Client, dir 
 		return nil, errCompose(err)
 	}
 
-	project, err = withOverlay(ctx, env, project, namerOf(ctx, env, c))
+	project, overlay, err := withOverlay(ctx, env, project, namerOf(ctx, env, c))
 	if err != nil {
 		return nil, err
 	}
-	return &Folder{Settings: project.Files()[len(project.Files())-1], Project: project}, nil
+	return &Folder{Settings: project.Files()[len(project.Files())-1], Project: project, overlay: overlay}, nil
 }
 
 // Groups returns the names of the folder's groups.
@@ -125,7 +126,7 @@ func (d *Folder) Deploy(ctx context.Context, env *command.Env, c *client.Client,
 	var err error
 	req := client.ApplyRequest{ChangeVolumes: o.ChangeVolumes, AdoptData: o.AdoptData}
 	if d.Project != nil {
-		f.isUp = true
+		f.isUp, f.overlay = true, d.overlay
 		req, err = f.composeRequest(ctx, env.Out, c, d.Project, req)
 	} else {
 		req, err = f.fleetRequest(ctx, env, c, req)

@@ -177,21 +177,27 @@ func (f *fleet) addOverlays(env *command.Env, files []string, cluster namer) err
 	return nil
 }
 
-// withOverlay returns a Compose project with the cluster's overlay as its last file. Beside a [SettingsFile], overlays belong to that.
-func withOverlay(ctx context.Context, env *command.Env, project *compose.Project, cluster namer) (*compose.Project, error) {
+// withOverlay returns a Compose project with the cluster's overlay as its last file, and that overlay's stamp.
+// Beside a [SettingsFile], overlays belong to that.
+func withOverlay(ctx context.Context, env *command.Env, project *compose.Project, cluster namer) (*compose.Project, overlayStamp, error) {
 	dir := filepath.Dir(project.Files()[0])
 	if HasSettings(dir) {
-		return project, nil
+		return project, "", nil
 	}
 
 	path, err := findOverlay(env, dir, cluster)
+	if err != nil || path == "" {
+		return project, "", err
+	}
+
+	stamp, err := stampOf(env, path)
 	isNamed := slices.ContainsFunc(project.Files(), func(file string) bool { return filepath.Base(file) == filepath.Base(path) })
-	if err != nil || path == "" || isNamed {
-		return project, err
+	if err != nil || isNamed {
+		return project, stamp, err
 	}
 
 	project, err = project.With(ctx, path)
-	return project, errCompose(err)
+	return project, stamp, errCompose(err)
 }
 
 // addOverlay merges each resource of a file into the fleet's resource of that name, and adds those that the fleet lacks.
@@ -217,6 +223,21 @@ func (f *fleet) addOverlay(env *command.Env, path string) error {
 
 		if err := f.items[k].patch(patch); err != nil {
 			return err
+		}
+	}
+	return f.stampGroups(env, path)
+}
+
+// stampGroups gives an overlay's stamp to the groups of the [SettingsFile] beside it.
+func (f *fleet) stampGroups(env *command.Env, overlay string) error {
+	stamp, err := stampOf(env, overlay)
+	if err != nil {
+		return err
+	}
+
+	for _, i := range f.items {
+		if filepath.Clean(i.artifactFile) == filepath.Join(filepath.Dir(overlay), SettingsFile) {
+			stamp.addTo(i.Kind, i.Fields)
 		}
 	}
 	return nil

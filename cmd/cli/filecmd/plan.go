@@ -50,6 +50,8 @@ type fileFlags struct {
 	stage     stage
 	fleet     fleet
 	project   *composeProject
+	// overlay is that of a Compose project.
+	overlay overlayStamp
 	// isApplied is set once the cluster has accepted the request, and applied then has the results.
 	isApplied bool
 	applied   []fsm.PlanItem
@@ -109,7 +111,7 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 		if err != nil {
 			return req, err
 		}
-		project, err = withOverlay(ctx, env, project, namerOf(ctx, env, c))
+		project, f.overlay, err = withOverlay(ctx, env, project, namerOf(ctx, env, c))
 		if err != nil {
 			return req, err
 		}
@@ -193,6 +195,9 @@ func PlanCommand(env *command.Env) *cobra.Command {
 				if i.Review != "" {
 					env.Out.Notef("this plan needs your review: %s", i.Review)
 				}
+			}
+			if why := f.reasonToReviewOverlay(plan); why != "" {
+				env.Out.Notef("this plan needs your review: %s", why)
 			}
 			if err := showPlan(env.Out, plan); err != nil || plan.Hash == "" {
 				return err
