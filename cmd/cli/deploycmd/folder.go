@@ -118,6 +118,7 @@ func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *
 	if err != nil {
 		return err
 	}
+	defer s.abandon()
 
 	var groups []*folderGroup
 	for _, name := range folder.Groups() {
@@ -125,7 +126,7 @@ func deployFolder(ctx context.Context, env *command.Env, c *client.Client, cmd *
 	}
 
 	o := folderOptions(cmd)
-	o.BeforeApply = s.save
+	o.BeforeApply = func() error { return s.commit(ctx) }
 	o.BeforeWait = func(ctx context.Context, _ []fsm.PlanItem) (err error) {
 		for _, g := range groups {
 			err = cmp.Or(err, g.readAfter(ctx, cmd))

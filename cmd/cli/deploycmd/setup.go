@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -48,8 +50,10 @@ type setup struct {
 	file string
 	// hasWebPort says that the nodes can serve a service without HTTPS on [webPort].
 	hasWebPort bool
-	// needsCA says that the hosts get their certificates through ACME.
-	needsCA bool
+	// needsCA says that the hosts get their certificates through ACME, and lacksCA that the user has accepted one for the cluster.
+	needsCA, lacksCA bool
+	// undo restores the [dockerignore]; it is nil unless that file was changed for a deploy that is not yet accepted.
+	undo func() error
 }
 
 func setupFlags(cmd *cobra.Command) {
@@ -83,7 +87,7 @@ func newSetup(env *command.Env, c *client.Client, cmd *cobra.Command, dir string
 	return s, nil
 }
 
-// run returns the folder with its new settings, which [setup.save] writes. It writes only the [dockerignore], which the build reads.
+// run returns the folder with its new settings, which [setup.commit] writes. It writes only the [dockerignore], which the build reads.
 func (s *setup) run(ctx context.Context) (*filecmd.Folder, error) {
 	if err := s.read(ctx); err != nil {
 		return nil, err
@@ -108,7 +112,7 @@ func (s *setup) run(ctx context.Context) (*filecmd.Folder, error) {
 		if err := s.checkDNS(ctx); err != nil {
 			return nil, err
 		}
-		if err := s.chooseCA(ctx); err != nil {
+		if err := s.askForTerms(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +120,48 @@ func (s *setup) run(ctx context.Context) (*filecmd.Folder, error) {
 	if s.isDryRun {
 		return folder, s.save()
 	}
-	return folder, s.saveFile(filepath.Join(s.dir, dockerignore))
+	return folder, s.tryDockerignore()
+}
+
+// tryDockerignore writes the draft of the [dockerignore], if it has one, so that [setup.abandon] can undo that.
+func (s *setup) tryDockerignore() error {
+	path := filepath.Join(s.dir, dockerignore)
+	if !s.env.In.Drafts.Has(path) {
+		return nil
+	}
+
+	old, err := os.ReadFile(path) //archtest:ok its bytes are only written back
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		s.undo = func() error { return os.Remove(path) }
+	case err != nil:
+		return spec.AsUsage(err)
+	default:
+		s.undo = func() error { return userfile.WriteReport(path, old) }
+	}
+	return s.write(path)
+}
+
+// commit makes the changes that wait for an accepted plan: it gives the cluster its CA, and saves the drafts.
+func (s *setup) commit(ctx context.Context) error {
+	if s.lacksCA {
+		if err := s.configureCA(ctx); err != nil {
+			return err
+		}
+	}
+
+	s.undo = nil
+	return s.save()
+}
+
+// abandon leaves the folder as it was, unless [setup.commit] has saved it.
+func (s *setup) abandon() {
+	if s.undo == nil {
+		return
+	}
+	if err := s.undo(); err != nil {
+		s.env.Out.Notef("warning: cannot restore %s: %v", dockerignore, err)
+	}
 }
 
 // read reads the cluster and the folder, and chooses the file for the changes. A cluster with a name gets them in its overlay, so
@@ -283,26 +328,21 @@ func (s *setup) save() error {
 	for _, path := range slices.Sorted(maps.Keys(s.env.In.Drafts)) {
 		if s.isDryRun {
 			s.env.Out.Notef("a deploy would save %s", path)
-		} else if err := s.saveFile(path); err != nil {
+			continue
+		}
+
+		if err := s.write(path); err != nil {
 			return err
 		}
+		delete(s.env.In.Drafts, path)
+		s.env.Out.Notef("saved %s; commit it with your code", path)
 	}
 	return nil
 }
 
-// saveFile writes the draft of a file, if it has one.
-func (s *setup) saveFile(path string) error {
-	text, hasDraft := s.env.In.Drafts[path]
-	if !hasDraft {
-		return nil
-	}
-
-	if err := userfile.WriteReport(path, []byte(text)); err != nil {
-		return exit.AsWriteFailure(err)
-	}
-	delete(s.env.In.Drafts, path)
-	s.env.Out.Notef("saved %s; commit it with your code", path)
-	return nil
+// write writes the draft of a file.
+func (s *setup) write(path string) error {
+	return exit.AsWriteFailure(userfile.WriteReport(path, []byte(s.env.In.Drafts[path])))
 }
 
 // none is the value of --service and --publish that chooses nothing.

@@ -24,8 +24,8 @@ const (
 	termsURL      = "https://letsencrypt.org/repository/"
 )
 
-// chooseCA makes Let's Encrypt the CA of a cluster that has none, once the user has accepted its terms.
-func (s *setup) chooseCA(ctx context.Context) error {
+// askForTerms has the user accept the terms of Let's Encrypt, if the cluster has no CA.
+func (s *setup) askForTerms(ctx context.Context) error {
 	status, err := s.c.ACME(ctx, command.Strong)
 	switch {
 	case err != nil, status.Configured, s.folder.HasACME():
@@ -44,6 +44,17 @@ func (s *setup) chooseCA(ctx context.Context) error {
 		if !accepts {
 			return exit.Usagef("nothing was changed: HTTPS needs a CA").WithHint(otherCA)
 		}
+	}
+
+	s.lacksCA = true
+	return nil
+}
+
+// configureCA makes Let's Encrypt the CA of a cluster that has none. It asks again, because the build may have taken long.
+func (s *setup) configureCA(ctx context.Context) error {
+	status, err := s.c.ACME(ctx, command.Strong)
+	if err != nil || status.Configured {
+		return err
 	}
 
 	_, err = s.c.ConfigureACME(ctx, client.ACMERequest{})
