@@ -170,6 +170,24 @@ func TestLoginKeepsTheLoginThatManagesMachines(t *testing.T) {
 	u.expect(login, exit.OK, "logged in")
 }
 
+func TestRenameMovesTheRecoveryKey(t *testing.T) {
+	node, u := newNamedNode(t, "staging", "s"), newUser(t)
+	u.expect("login --cluster staging --token "+node.token+" "+node.URL, exit.OK, "logged in")
+	dir := logins.StoreOf(func(string) string { return u.file }).Dir()
+	for _, name := range []string{"staging.5f0c.recovery-key", "staging-2.77aa.recovery-key"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	u.expect("cluster rename live --yes", exit.OK, "moved the recovery key to "+filepath.Join(dir, "live.5f0c.recovery-key"))
+	for _, name := range []string{"live.5f0c.recovery-key", "staging-2.77aa.recovery-key"} {
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestLoginThroughSSH(t *testing.T) {
 	tier.Require(t, tier.CI)
 	network := sshtest.NewNetwork(t)

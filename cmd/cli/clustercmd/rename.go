@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/cmd/cli/logins"
+	"github.com/pacelinehq/paceline/cmd/cli/machines"
 )
 
 func clusterRename(env *command.Env) *cobra.Command {
@@ -52,7 +53,7 @@ func clusterRename(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// renameLogin moves the command's named login to the cluster's new name.
+// renameLogin moves the command's named login and its recovery keys to the cluster's new name.
 func renameLogin(env *command.Env, name string) error {
 	login, err := env.Cluster.Login()
 	if err != nil || login == nil || login.Name == logins.Default || login.Name == name {
@@ -62,6 +63,14 @@ func renameLogin(env *command.Env, name string) error {
 	renamed := *login
 	renamed.Name = name
 	if err := env.Cluster.Logins().Save(&renamed); err != nil {
+		return err
+	}
+
+	keys, err := machines.RenameRecoveryKeys(env.Cluster.Logins(), login.Name, name)
+	for _, path := range keys {
+		env.Out.Notef("moved the recovery key to %s", path)
+	}
+	if err != nil {
 		return err
 	}
 	return env.Cluster.Logins().Remove(login.Name)

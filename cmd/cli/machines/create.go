@@ -137,7 +137,7 @@ func (o *Operator) claim(ctx context.Context, p *plan) error {
 	unclaimed := filter(p.all, func(m *machine) bool { return m.claim == nil })
 	slices.SortFunc(unclaimed, func(a, b *machine) int { return a.address.Compare(b.address) })
 	for _, m := range unclaimed {
-		text, err := json.Marshal(claim{Cluster: p.name, Node: m.node, Address: m.address, Founders: p.founders, ClusterID: p.clusterID})
+		text, err := json.Marshal(claim{Cluster: p.foundingName(), Node: m.node, Address: m.address, Founders: p.founders, ClusterID: p.clusterID})
 		if err != nil {
 			return err
 		}
@@ -156,12 +156,19 @@ func (o *Operator) claim(ctx context.Context, p *plan) error {
 
 // install gives the new machines their packages, the user, the binary and the unit. It starts no node.
 func (o *Operator) install(ctx context.Context, p *plan) error {
+	var unlimited []string
+	for _, m := range filter(p.all, isNew) {
+		if m.systemd < systemdWithLimits {
+			unlimited = append(unlimited, m.node)
+		}
+	}
+	if len(unlimited) > 0 {
+		o.notef("note: limits on the CPU and memory of processes need systemd %d or later, which these nodes lack: %s", systemdWithLimits, strings.Join(unlimited, ", "))
+	}
+
 	return onEach(filter(p.all, isNew), func(m *machine) error {
 		packages := m.missingPackages(p.settings, p.subnet.IsValid())
 		o.notef("%s: installing %s", m.target, strings.Join(append(packages, "paceline"), ", "))
-		if m.systemd < systemdWithLimits {
-			o.notef("note: %s has systemd %d, and only %d or later limits the CPU and memory of processes", m.target, m.systemd, systemdWithLimits)
-		}
 
 		if len(packages) > 0 {
 			if err := m.run(ctx, "packages", packages...); err != nil {

@@ -126,7 +126,7 @@ func (o *Operator) inspectMembers(ctx context.Context, login *logins.Login, list
 	for _, entry := range listed {
 		m, err := o.inspect(ctx, entry.SSH)
 		if err == nil {
-			err = m.checkOwner(login.Name, login.Cluster)
+			err = m.checkOwner(login.Name, login.Cluster, login)
 		}
 		if err == nil && !m.isMember() {
 			err = failure(fsm.Conflict, "%s has no node of cluster %s", m.target, login.Name).

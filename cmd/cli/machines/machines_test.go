@@ -87,6 +87,26 @@ func opens(file string, public []byte) bool {
 	return err == nil && bytes.Equal(key.SealKey(), public)
 }
 
+func TestRenamedClusterKeepsItsMachines(t *testing.T) {
+	story(t, "live", func(t *testing.T, w *world) {
+		must(t, w.create("production", a, b, c))
+		renamed := w.login()
+		renamed.Name, w.loginName = "live", "live"
+		must(t, w.logins.Save(renamed))
+		must(t, w.logins.Remove("production"))
+
+		must(t, w.add("v1", d))
+		must(t, w.remove(a))
+		must(t, w.upgrade("v2", machines.UpgradeRequest{}))
+		w.wantCluster("v2", b, c, d)
+
+		// Without a login, only the founding name fits, also on the machine that came later.
+		must(t, w.logins.Remove("live"))
+		wantError(t, w.create("staging", b, c, d), "belongs to another cluster, production")
+		must(t, w.create("production", b, c, d))
+	})
+}
+
 func TestCreate(t *testing.T) {
 	for name, addresses := range map[string][]string{"one": {a}, "public": {a, b, c}, "private": {"10.0.0.1", "10.0.0.2", "10.0.0.3"}} {
 		story(t, name, func(t *testing.T, _ *world) {

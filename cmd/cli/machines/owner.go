@@ -5,11 +5,13 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/pacelinehq/paceline/cmd/cli/logins"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // checkOwner refuses a machine that is neither empty nor claimed for a cluster. The ID is empty if the cluster has not been founded.
-func (m *machine) checkOwner(name, id string) error {
+// A claim has the name with which its cluster was founded, so the ID of the user's login, which may be nil, overrules it.
+func (m *machine) checkOwner(name, id string, login *logins.Login) error {
 	const resetHint = "name another machine; to reuse this one, remove it from its cluster, and move /var/lib/paceline away"
 
 	switch {
@@ -19,6 +21,8 @@ func (m *machine) checkOwner(name, id string) error {
 		return failure(fsm.Conflict, "%s has a Paceline that was installed in another way", m.target).
 			WithHint("first remove its package or its unit, and /etc/paceline/paceline.env")
 	case m.claim == nil:
+		return nil
+	case login != nil && login.Cluster != "" && m.clusterID() == login.Cluster:
 		return nil
 	case m.claim.Cluster != name:
 		return failure(fsm.Conflict, "%s belongs to another cluster, %.64s", m.target, m.claim.Cluster).WithHint(resetHint)
@@ -34,6 +38,14 @@ func (f *facts) clusterID() string {
 		return f.identity.Cluster
 	}
 	return cmp.Or(f.identity.Cluster, f.claim.ClusterID)
+}
+
+// foundingName returns the name for new claims. All claims of a cluster have the same, also after it was renamed.
+func (p *plan) foundingName() string {
+	if members := filter(p.all, (*machine).isMember); len(members) > 0 {
+		return members[0].claim.Cluster
+	}
+	return p.name
 }
 
 // chooseFounders returns the addresses of the machines that `create` has named, beginning with the one that founds the cluster.

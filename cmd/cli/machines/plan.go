@@ -54,7 +54,7 @@ func (p *plan) decide() (err error) {
 	var network *privatenet.Network
 	for _, m := range p.all {
 		p.clusterID = cmp.Or(p.clusterID, m.clusterID())
-		if err := m.checkOwner(p.name, p.clusterID); err != nil {
+		if err := m.checkOwner(p.name, p.clusterID, p.login); err != nil {
 			return err
 		}
 		if m.isMember() && member == nil {

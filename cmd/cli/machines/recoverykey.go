@@ -70,6 +70,20 @@ func (o *Operator) findRecoveryKey(ctx context.Context, login *logins.Login) (st
 	return "", nil
 }
 
+// RenameRecoveryKeys gives the recovery keys beside a login its new name, and returns their paths. The rest of a file's name
+// identifies its key, so none replaces another.
+func RenameRecoveryKeys(store logins.Store, from, to string) (paths []string, err error) {
+	names, _ := fs.Glob(os.DirFS(store.Dir()), from+".*.recovery-key*") // a login's name is a valid pattern
+	for _, name := range names {
+		path := filepath.Join(store.Dir(), to+strings.TrimPrefix(name, from))
+		if err := os.Rename(filepath.Join(store.Dir(), name), path); err != nil {
+			return paths, err
+		}
+		paths = append(paths, path)
+	}
+	return paths, nil
+}
+
 // offerRecoveryKey gives the cluster the public half of a file's key, and returns the key. It fails if the cluster has another key.
 func (o *Operator) offerRecoveryKey(ctx context.Context, file string) (key peer.Secret, err error) {
 	text, err := textfile.ReadKeyFile(file, textfile.MaxKeyFile)

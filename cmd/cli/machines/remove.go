@@ -89,7 +89,7 @@ func (o *Operator) inspectLeaving(ctx context.Context, login *logins.Login, entr
 	if err != nil {
 		return nil, err
 	}
-	if err := m.checkOwner(login.Name, login.Cluster); err != nil {
+	if err := m.checkOwner(login.Name, login.Cluster, login); err != nil {
 		return nil, err
 	}
 	if m.claim == nil || m.claim.Node != entry.Node {

@@ -36,6 +36,8 @@ type world struct {
 	t      *testing.T
 	dir    string
 	logins logins.Store
+	// loginName is empty until the cluster production is renamed.
+	loginName string
 
 	mu       sync.Mutex
 	hosts    map[string]*host
@@ -164,7 +166,7 @@ func (w *world) upgrade(version string, r machines.UpgradeRequest) error {
 }
 
 func (w *world) login() *logins.Login {
-	login, err := w.logins.Get("production")
+	login, err := w.logins.Get(cmp.Or(w.loginName, "production"))
 	if err != nil {
 		w.t.Fatal(err)
 	}
