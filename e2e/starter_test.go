@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -53,7 +54,8 @@ func followStarter(t *testing.T, f *fleet, writer string, args ...string) {
 
 	printed := runIn(t, dir, env, append([]string{writer, "new"}, args...)...)
 	_, steps, _ := strings.Cut(printed, "Test it:\n")
-	t.Log(runIn(t, dir, env, "sh", "-ec", strings.Replace(steps, "Deploy it to a cluster:", "", 1)))
+	steps = regexp.MustCompile(`(?m)^Deploy it .*|^ +paceline cluster create .*| --host \S+`).ReplaceAllString(steps, "") // the fleet exists, and has no CA
+	t.Log(runIn(t, dir, env, "sh", "-ec", steps))
 }
 
 // pathWithBinary returns a PATH on which paceline is the binary under test.

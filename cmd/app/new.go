@@ -32,7 +32,7 @@ to add dependencies. NAME is also the name of the service. If the folder exists,
 		Example: `  paceline new cart --lang python
   paceline dev ./cart
   curl localhost:7780/carts/anna/items --json '{"name": "tea"}'
-  paceline deploy ./cart
+  (cd cart && paceline deploy --host cart.example.com)
   paceline new chat --example chat --lang php`,
 		Args:    command.Exactly(1),
 		PreRunE: cli.CheckFormat,
@@ -130,7 +130,8 @@ Run it, and %[4]s:
 Test it:
   (cd %[1]s && %[3]s)
 
-Deploy it to a cluster:
-  paceline deploy ./%[1]s
+Deploy it to your servers, with HTTPS; skip the first command if you have a cluster:
+  paceline cluster create production root@SERVER1 root@SERVER2 root@SERVER3
+  cd %[1]s && paceline deploy --host %[1]s.example.com
 `, name, filepath.Join(name, s.Handler), s.Test, s.Example.Action, s.Example.Try)
 }
