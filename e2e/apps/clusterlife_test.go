@@ -24,7 +24,9 @@ type rentedCluster struct {
 	desk  desk
 	ca    *testCA
 	nodes []*server
-	spare *server
+	// spare is added later, and staging becomes a cluster of its own.
+	spare, staging *server
+	page           *manualPage
 }
 
 // TestClusterOverSSH takes three empty servers to a site with HTTPS, and through the changes of its first month.
@@ -37,20 +39,27 @@ func TestClusterOverSSH(t *testing.T) {
 	}
 
 	c.startCA(t)
-	servers := c.rent(t, "n1", "n2", "n3", "n4")
-	c.nodes, c.spare = servers[:3], servers[3]
+	c.page = readManualPage(t, firstMonthPage)
+	servers := c.rent(t, "n1", "n2", "n3", "n4", "s1") // in the order of the page's addresses
+	c.nodes, c.spare, c.staging = servers[:3], servers[3], servers[4]
 	c.desk = c.newDesk(t)
 	c.desk.run(t, "%s", aptInstall+"nftables; nft 'add table inet desk; add chain inet desk out { type filter hook output priority 0; tcp dport 7700 reject; }'")
 
 	stage(t, "create", c.create)
 	stage(t, "starter", c.deployStarter)
 	stage(t, "Dockerfile", c.deployDockerfile)
-	t.Run("logs, exec and ui", c.lookInside)
+	t.Run("exec and ui", c.lookInside)
+	t.Run("CI", c.deployFromCI)
+	stage(t, "staging", c.addStaging)
+	t.Run("shell", c.openShell)
+	t.Run("logs", c.readLogs)
 	stage(t, "add", c.add)
 	stage(t, "lose and remove", c.loseFirst)
 	stage(t, "second deploy", c.deployAgain)
-	stage(t, "upgrade", c.upgrade)
+	stage(t, "remove a live server", c.replaceLive)
+	stage(t, "upgrade and roll back", c.upgrade)
 	stage(t, "reboot", c.reboot)
+	c.page.wantAllTaken(t)
 }
 
 // startCA makes the test's process the servers' gateway, so that its CA and its name server are in their network.
@@ -68,11 +77,15 @@ func (c *rentedCluster) create(t *testing.T) {
 	c.desk.types(t, "paceline cluster create production "+c.desk.admit(t, c.nodes...))
 	c.desk.wantCluster(t, "production", c.nodes)
 	onAll(t, c.nodes, "docker info; python3 --version")
+	c.trustCA(t, "production")
+}
 
+// trustCA makes a cluster order its certificates from the test's CA.
+func (c *rentedCluster) trustCA(t *testing.T, cluster string) {
 	for _, file := range []string{"directory-ca.pem", "eab.key"} {
 		must(t, c.desk.Upload(c.dir+"/"+file, "/root/"+file, 0o600))
 	}
-	c.desk.types(t, "paceline certificate configure --acme-email ops@example.com --acme-directory "+
+	c.desk.types(t, "paceline certificate configure --cluster "+cluster+" --acme-email ops@example.com --acme-directory "+
 		strings.Replace(c.ca.directory, nshost.Gateway, "example.com", 1)+" --acme-ca-file directory-ca.pem --acme-eab-key-id ops --acme-eab-key-file eab.key")
 }
 
@@ -87,11 +100,15 @@ func (c *rentedCluster) pointAtNodes(host string) {
 // visitors returns a client for each node, which trusts only the test's CA and tries no other node.
 func (c *rentedCluster) visitors() (all []*http.Client) {
 	for _, m := range c.nodes {
-		visitor := newVisitor(c.dial(m, "443"))
-		visitor.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: c.ca.roots}
-		all = append(all, visitor)
+		all = append(all, c.visitor(m))
 	}
 	return all
+}
+
+func (c *rentedCluster) visitor(m *server) *http.Client {
+	visitor := newVisitor(c.dial(m, "443"))
+	visitor.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: c.ca.roots}
+	return visitor
 }
 
 // wantResponse sends a request once to each node.
@@ -111,8 +128,8 @@ func (c *rentedCluster) deploy(t *testing.T, enterFolder, host string) {
 	c.desk.run(t, "tail -n 1 output | grep -F https://%s/", host)
 }
 
-// dockerfileFolder builds a base image from the desk's own Python, and writes a project that knows nothing of Paceline.
-const dockerfileFolder = `{ echo /usr/bin/python3 /usr/lib/python3.11; ldd /usr/bin/python3; } | grep -o '/[^ ]*' |
+// dockerfileFolder builds a base image from the desk's own Python and shell, and writes a project that knows nothing of Paceline.
+const dockerfileFolder = `{ echo /bin/sh /usr/bin/python3 /usr/lib/python3.11; ldd /usr/bin/python3; } | grep -o '/[^ ]*' |
 		tar -ch --exclude __pycache__ -T - 2>/dev/null | docker import - python:local
 	mkdir shop; cd shop
 	echo 'Welcome to the shop' >index.html
@@ -130,7 +147,7 @@ func (c *rentedCluster) deployDockerfile(t *testing.T) {
 }
 
 func (c *rentedCluster) deployStarter(t *testing.T) {
-	c.deploy(t, "paceline new cart --lang python; cd cart", "cart.example.com")
+	c.deploy(t, `paceline new cart --lang python; cd cart; echo 'print("the cart has started")' >>handler.py`, "cart.example.com")
 	c.wantResponse(t, "POST "+cartURL+`anna/items {"name": "tea"}`, "tea")
 
 	for _, m := range c.nodes {
@@ -148,17 +165,10 @@ const useUI = `paceline ui --no-open --port 7799 >ui.log 2>&1 &
 	session=$(curl -fsS -c cookies -X POST -H "Authorization: Bearer $key" 127.0.0.1:7799/v1/session | cut -d '"' -f 4)
 	curl -fsS -b cookies -H "Paceline-Session: $session" 127.0.0.1:7799/v1/groups | grep -o '"name": *"cart"'`
 
-// lookInside uses the commands with long connections. The desk's firewall leaves them only SSH.
+// lookInside uses more commands with long connections. The desk's firewall leaves them only SSH.
 func (c *rentedCluster) lookInside(t *testing.T) {
-	for command, want := range map[string]string{
-		"paceline logs shop-web": `"GET / HTTP/1.1" 200`,
-		`echo tea | paceline exec -i shop-web -- python3 -c 'print(input().upper())'`: "TEA",
-		useUI: `"cart"`,
-	} {
-		if out, err := c.desk.try(command); err != nil || !strings.Contains(out, want) {
-			t.Errorf("%s: got %q, %v; want %q", command, out, err, want)
-		}
-	}
+	wantText(t, c.desk.types(t, `echo tea | paceline exec -i shop-web -- python3 -c 'print(input().upper())'`), "TEA")
+	wantText(t, c.desk.types(t, useUI), `"cart"`)
 }
 
 // add uses a server that admits only a user with sudo, as many providers' images do.
@@ -167,7 +177,7 @@ func (c *rentedCluster) add(t *testing.T) {
 	c.spare.run(t, `useradd --create-home debian; mv .ssh ~debian; chown -R debian ~debian/.ssh
 		echo 'debian ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/debian`)
 
-	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "paceline cluster add debian@"+c.spare.IP) })
+	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "paceline cluster add --cluster production debian@"+c.spare.IP) })
 	c.nodes = append(c.nodes, c.spare)
 	c.desk.wantCluster(t, "production", c.nodes)
 	c.wantResponse(t, "GET "+cartURL+"anna", "tea")
@@ -180,30 +190,29 @@ func (c *rentedCluster) loseFirst(t *testing.T) {
 	must(t, lost.PowerOff(c.ctx))
 	c.nodes = c.nodes[1:]
 
-	c.desk.await(t, "paceline node list | grep '^%s .* down '", lost.Name)
-	c.desk.types(t, "paceline cluster remove root@"+lost.IP)
+	c.desk.await(t, "paceline node list --cluster production | grep '^%s .* down '", lost.Name)
+	c.desk.types(t, "paceline cluster remove --cluster production root@"+lost.IP)
 	c.desk.wantCluster(t, "production", c.nodes)
 	c.wantResponse(t, "GET "+cartURL+"anna", "tea")
 }
 
 func (c *rentedCluster) deployAgain(t *testing.T) {
 	underLoad(t, c.visitors(), siteRequests, func() {
-		c.desk.types(t, `cd cart; sed -i 's/\[\*items, name\]/[*items, name.upper()]/' handler.py; paceline deploy`)
+		c.desk.types(t, `cd cart; sed -i 's/\[\*items, name\]/[*items, name.upper()]/' handler.py; paceline deploy --cluster production`)
 	})
 	c.wantResponse(t, "POST "+cartURL+`anna/items {"name": "jam"}`, `"tea", "JAM"`)
 }
 
-// upgrade installs the same program with one more byte, which makes it another build.
-func (c *rentedCluster) upgrade(t *testing.T) {
-	sum := c.desk.run(t, "{ cat /usr/local/bin/paceline; echo; } | install /dev/stdin next; sha256sum <next")
-	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "./next cluster upgrade") })
+// replaceLive adds a fifth server, and removes one that runs. Its visitors have left it, as the command's help demands.
+func (c *rentedCluster) replaceLive(t *testing.T) {
+	fifth, leaving := c.rent(t, "n5")[0], c.nodes[0]
+	c.desk.types(t, "paceline cluster add --cluster production "+c.desk.admit(t, fifth))
+	c.nodes = append(c.nodes[1:], fifth)
 
-	for _, m := range c.nodes {
-		if got := m.run(t, "sha256sum </proc/$(systemctl show --value -p MainPID paceline)/exe"); got != sum {
-			t.Errorf("%s runs the binary %s, want %s", m.Name, got, sum)
-		}
-	}
+	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "paceline cluster remove --cluster production "+leaving.Name) })
 	c.desk.wantCluster(t, "production", c.nodes)
+	leaving.run(t, `test -d /var/lib/paceline/raft; test -z "$(docker ps --quiet; pgrep --uid paceline; pgrep --exact paceline; wg show)"`)
+	must(t, leaving.PowerOff(c.ctx))
 }
 
 // reboot cuts the power of all servers. They find each other although the machine that has invited them is gone.
