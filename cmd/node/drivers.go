@@ -99,6 +99,7 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 		Hidden: n.cfg.HiddenPaths(), ReadOnly: n.cfg.ReadOnlyPaths(), RequireConfinement: !n.cfg.AllowUnconfined,
 		Allow: n.cfg.Allow, AllowEnv: n.cfg.Allows().Environment, UID: uid, GID: gid, Tasks: n.cfg.InstanceTasks, Host: n.cfg.InstanceHost(),
 		Unpacked: filepath.Join(n.cfg.DataDir, unpackedDir), Volumes: n.env.volumesDir(n.cfg.DataDir), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: api, Logger: n.log,
+		TrustsDeployers: n.cfg.TrustsProcesses(),
 	}
 
 	if n.cfg.UsesPortableDriver(runtime.GOOS) {

@@ -46,7 +46,7 @@ func (a *Agent) Exec(ctx context.Context, id string, argv []string, c driver.Con
 	}
 
 	describe := func(ctx context.Context) (driver.Spec, error) { return a.describeAgain(ctx, row, t) }
-	return d.ExecConsole(ctx, id, driver.ConsoleExec{Console: c, Argv: argv, Spec: describe})
+	return d.ExecConsole(ctx, id, driver.ConsoleExec{Console: c, Argv: argv, InCopy: s.IsCopy(row.Group), Spec: describe})
 }
 
 func (a *Agent) consolesOf(t *fsm.Template) (driver.Consoles, error) {

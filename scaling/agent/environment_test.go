@@ -25,10 +25,12 @@ func (w *world) launchWith(id string, environment map[string]string) {
 type describingDriver struct {
 	driver.Consoles
 	*fake.Driver
-	spec driver.Spec
+	spec   driver.Spec
+	inCopy bool
 }
 
 func (d *describingDriver) ExecConsole(ctx context.Context, _ string, e driver.ConsoleExec) (_ driver.Session, err error) {
+	d.inCopy = e.InCopy
 	d.spec, err = e.Spec(ctx)
 	return nil, err
 }
@@ -50,6 +52,42 @@ func TestExtraVariablesReachTheLaunchAndConsoles(t *testing.T) {
 			if s.Environment["COLOR"] != "red" || s.Environment["SIZE"] != "big" || !slices.Contains(s.AllowedEnv, "LD_PRELOAD") {
 				t.Errorf("environment %v, to be checked by the node: %v", s.Environment, s.AllowedEnv)
 			}
+		}
+	})
+}
+
+func TestAConsoleSaysWhetherItIsInACopy(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchWith("live", nil)
+		w.stop()
+
+		row, _ := w.State().Nodes.Get(node)
+		withProcesses := *row
+		withProcesses.Drivers = []string{"fake", "process"}
+		w.Must(fsm.RegisterNode{Node: withProcesses})
+		w.Must(fsm.CreateCopy{
+			Load: fsm.PlannedLoad{Group: "copy", Files: true}, Attempt: "a", Backup: "b", Node: node, Unisolated: true, Group: fsm.Group{Name: "db"},
+			Template: fsm.Template{Driver: "process", Command: "/db", Volumes: []fsm.VolumeMount{{Name: "data"}}},
+		})
+		vs, _ := w.State().VolumeSets.Get("copy")
+		loaded := fsm.VolumeReport{Group: "copy", ID: vs.Volumes[0].ID, Generation: vs.Volumes[0].Generation}
+		w.Must(fsm.ReportVolumes{Node: node, NodeIncarnation: row.Incarnation, Reports: []fsm.VolumeReport{loaded}}, fsm.FinishLoad{Group: "copy"})
+		w.Must(fsm.LaunchInstances{Group: "copy", Term: 1, Launches: []fsm.Launch{{ID: "copied", Node: node}}})
+		for _, state := range []fsm.InstanceState{fsm.Starting, fsm.Running} {
+			w.Must(fsm.ReportInstances{Node: node, NodeIncarnation: row.Incarnation, Reports: []fsm.InstanceReport{{ID: "copied", State: state}}})
+		}
+
+		fakes, processes := &describingDriver{Driver: w.driver}, &describingDriver{Driver: fake.New("process", fake.Hooks{})}
+		w.drivers = []driver.Driver{fakes, processes}
+		w.start()
+		for _, id := range []string{"live", "copied"} {
+			if _, err := w.agent.Exec(w.t.Context(), id, []string{"sh"}, driver.Console{}); err != nil {
+				t.Error(err)
+			}
+		}
+
+		if fakes.inCopy || !processes.inCopy {
+			t.Errorf("the live instance is in a copy: %v; the copy's: %v", fakes.inCopy, processes.inCopy)
 		}
 	})
 }

@@ -49,6 +49,8 @@ type ConsoleExec struct {
 	Console
 	// Argv is the executable and its arguments.
 	Argv []string
+	// InCopy says that the instance belongs to a copy from a backup, to which nobody can deploy.
+	InCopy bool
 	// Spec describes the instance again, for a driver that cannot read its environment any more. It may be nil.
 	Spec func(context.Context) (Spec, error)
 }

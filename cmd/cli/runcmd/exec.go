@@ -50,11 +50,14 @@ func (e *consoleError) ProgramExitCode() int { return exit.NoStatus }
 // ExecCommand makes `paceline exec`.
 func ExecCommand(env *command.Env) *cobra.Command {
 	var flags Console
-	cmd := env.Verb("exec GROUP|INSTANCE -- COMMAND [ARG...]", "Run a command inside a running instance",
-		"paceline exec -it web -- sh\npaceline exec -i db -- psql < dump.sql\npaceline exec db -- pg_dump > dump.sql", targetAndCommand,
+	cmd := env.Verb("exec GROUP|INSTANCE [-- COMMAND [ARG...]]", "Run a command inside a running instance",
+		"paceline exec -it web\npaceline exec -i db -- psql < dump.sql\npaceline exec db -- pg_dump > dump.sql", flags.checkArgs,
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := checkConsole(env, flags); err != nil {
 				return err
+			}
+			if len(args) == 1 {
+				args = append(args, "sh")
 			}
 			spec.WarnOfShellSyntax(env.Out, "the command", args[1:])
 			instance, err := findExecTarget(ctx, c, args[0])
@@ -72,7 +75,8 @@ func ExecCommand(env *command.Env) *cobra.Command {
 	cmd.Long = `Run a command inside a running instance, with its user, limits, sandbox and environment, and exit with its status.
 
 For a group, a healthy instance is preferred. COMMAND is a program in the instance's artifact or image, or one that
-the node allows. It runs without a shell. Without -t, input and output pass unchanged, so they can be redirected.
+the node allows; --trust-deployers allows sh and bash. With -it, the default is sh. Any other command runs
+without a shell. Without -t, input and output pass unchanged, so they can be redirected.
 
 The command is killed when this program is interrupted, the connection is lost, or the instance stops. It never
 sees that as the end of its input. The exit code is 125 if the command could not start or has no exit status.`
@@ -87,9 +91,12 @@ func Exec(ctx context.Context, env *command.Env, c *client.Client, group string,
 	})
 }
 
-func targetAndCommand(c *cobra.Command, args []string) error {
-	if c.ArgsLenAtDash() != 1 || len(args) < 2 || args[1] == "" {
-		return &exit.UsageError{Text: "expected a group or an instance, then --, then the command", Hint: "paceline exec -it web -- sh"}
+// checkArgs requires a target and a command. Only a terminal gets a shell by default, which would otherwise execute piped data.
+func (f *Console) checkArgs(c *cobra.Command, args []string) error {
+	wantsShell := f.Stdin && f.TTY && len(args) == 1 && c.ArgsLenAtDash() < 0
+	hasCommand := c.ArgsLenAtDash() == 1 && len(args) > 1 && args[1] != ""
+	if !wantsShell && !hasCommand {
+		return &exit.UsageError{Text: "expected a group or an instance, then --, then the command", Hint: "paceline exec web -- bin/report; for a shell: paceline exec -it web"}
 	}
 	return nil
 }

@@ -36,5 +36,17 @@ func TestTrustGivesProcessesNoSocketOfAnEngineThatTheNodeDoesNotUse(t *testing.T
 		if c.ExposesDockerSocket() != trusts {
 			t.Errorf("with trust %v, the socket counts as exposed: %v", trusts, !trusts)
 		}
+		if c.TrustsProcesses() {
+			t.Errorf("with trust %v, a console gets a shell that can open the socket", trusts)
+		}
+	}
+}
+
+func TestOnlyTrustGivesAShell(t *testing.T) {
+	for _, trusts := range []bool{false, true} {
+		c := config.Config{TrustDeployers: trusts, AllowArtifacts: true, Docker: config.Docker{Socket: t.TempDir() + "/none.sock"}}
+		if c.TrustsProcesses() != trusts {
+			t.Errorf("with trust %v, a console gets a shell: %v", trusts, !trusts)
+		}
 	}
 }
