@@ -19,7 +19,7 @@ type Status struct {
 	Problems []StatusProblem `json:"problems"`
 	// Warnings need attention but do not harm clients yet. They do not fail `paceline status --check`.
 	Warnings []StatusProblem `json:"warnings,omitempty"`
-	// Gaps list what the cluster lacks for production. They are neither problems nor warnings, and no notifier reports them.
+	// Gaps list what the cluster lacks for production. Only admins get them. They are neither problems nor warnings.
 	Gaps []StatusGap `json:"gaps,omitempty"`
 	// Unreported lists the nodes that did not report their recent traffic, so errors there may be missing from Problems.
 	Unreported []string      `json:"unreported,omitempty"`

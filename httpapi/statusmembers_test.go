@@ -27,3 +27,17 @@ func TestLostNodeIsNotListedAsReady(t *testing.T) {
 		t.Errorf("the first node is %+v", n)
 	}
 }
+
+func TestOnlyAdminsGetGaps(t *testing.T) {
+	a := newAPI(t, func(cfg *httpapi.Config) {
+		cfg.TokenFile = tokenFile(t, goodTokens)
+		cfg.Evidence = func(context.Context) diagnosis.Evidence { return diagnosis.Evidence{IsSecured: true} }
+	})
+
+	for token, count := range map[string]int{adminToken: 1, deployerToken: 0, viewerToken: 0} {
+		st := want[client.Status](t, a.do("GET", "/v1/status", "", "Authorization: Bearer "+token), 200)
+		if len(st.Gaps) != count {
+			t.Errorf("%s gets %+v", token, st.Gaps)
+		}
+	}
+}

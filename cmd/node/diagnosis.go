@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/cmd/node/config"
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/httpapi"
@@ -90,6 +91,7 @@ func (d *diagnostics) ownReport() diagnosis.Report {
 	r := diagnosis.Report{
 		Samples: d.samples(), Conditions: d.view.conditions(), Clock: d.wallClock(), Links: d.brokenLinks(), Instability: d.instability.Counts(d.cluster.Now()),
 		Clients: map[string]witness.Seen{}, Owners: map[string]silence.Seen{}, // nil would mean that the node cannot tell
+		LacksJoin: len(d.view.cfg.Join) == 0, HasUnit: config.IsStartedByUnit(),
 	}
 	d.components.fill(&r, func(c component) func(*diagnosis.Report) { return c.report })
 	return r
@@ -118,6 +120,14 @@ func (d *diagnostics) gossipedLinks() map[string][]diagnosis.BrokenLink {
 	return byNode
 }
 
+func (d *diagnostics) peerAddrs() map[string]string {
+	byNode := map[string]string{}
+	for _, m := range d.cluster.Status().Members {
+		byNode[m.Name] = m.Peer
+	}
+	return byNode
+}
+
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.
 func (d *diagnostics) evidence(ctx context.Context) diagnosis.Evidence {
 	logless, newestLog := d.cluster.LoglessVoters(ctx)
@@ -133,6 +143,9 @@ func (d *diagnostics) evidence(ctx context.Context) diagnosis.Evidence {
 		NewestLog:        newestLog,
 		AwaitedVoters:    d.cluster.AwaitedVoters(ctx),
 		GossipedLinks:    d.gossipedLinks(),
+
+		IsSecured: d.cluster.Closed() && d.view.cfg.OpenAPI == "",
+		PeerAddrs: d.peerAddrs(),
 	}
 	if d.store != nil {
 		nodereport.Keyspaces(&e, d.store.RecentUsage())

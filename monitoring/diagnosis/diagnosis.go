@@ -55,6 +55,10 @@ type Evidence struct {
 	KeyMemory map[string]KeyMemory
 	// KeyDisks has the same for their disks.
 	KeyDisks map[string]KeyDisk
+	// IsSecured is true if the cluster has a key, and this node has no --open-api, unlike those of `paceline dev` and the demo.
+	IsSecured bool
+	// PeerAddrs has the address of each member's peer port, by its name.
+	PeerAddrs map[string]string
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }
@@ -196,6 +200,6 @@ func isDestructive(hint string) bool {
 func (d *diagnosis) markUnknown(name string) { d.result.unknown[identity{d.rule.Code, name}] = true }
 
 // mayBeCutOff reports whether this node may be on the minority side of a partition.
-func (d *diagnosis) mayBeCutOff() bool {
-	return d.Cluster.Leader == "" || d.Cluster.Quorum.CanLose < 0 || d.Age >= staleAfter
+func (in *Input) mayBeCutOff() bool {
+	return in.Cluster.Leader == "" || in.Cluster.Quorum.CanLose < 0 || in.Age >= staleAfter
 }

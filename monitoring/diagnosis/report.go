@@ -67,6 +67,9 @@ type Report struct {
 	Losses []Loss `json:"losses,omitempty"`
 	// LostKeys has, by keyspace, the losses that the node's copies show, until an admin acknowledges them.
 	LostKeys map[string]aside.LostKeys `json:"lostKeys,omitempty"`
+	// LacksJoin says that the node was started without --join, and HasUnit that Paceline's systemd unit has started it.
+	LacksJoin bool `json:"lacksJoin,omitempty"`
+	HasUnit   bool `json:"hasUnit,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

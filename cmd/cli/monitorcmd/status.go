@@ -62,7 +62,10 @@ func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, 
 		case "name":
 			return output.WriteRows(env.Out, w, nodeSummaryView(env.Out, st), st.Nodes)
 		}
-		return showStatus(env.Out, w, st, launchObstacle(ctx, c, st), durableCounts(ctx, c, st))
+		if err := showStatus(env.Out, w, st, launchObstacle(ctx, c, st), durableCounts(ctx, c, st)); err != nil {
+			return err
+		}
+		return WriteGaps(w, st.Gaps, env.Cluster.NamedCluster())
 	})
 	if err == nil && check && problems > 0 {
 		return fmt.Errorf("the cluster has %s", format.Count(problems, "problem"))

@@ -1,6 +1,8 @@
 package monitorcmd_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
@@ -18,5 +20,27 @@ func TestStateWithConditions(t *testing.T) {
 		if got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
+	}
+}
+
+func TestGapsNameTheChosenCluster(t *testing.T) {
+	gaps := []client.StatusGap{
+		{Code: client.GapNoNotifier, Message: "nobody is\nnotified", Command: "paceline secret set hook\npaceline notifier create ops"},
+		{Code: client.GapNoJoinAddress, Message: "n1 is alone", Command: "paceline agent FLAGS\n" + `printf '\nA=b\n'`},
+	}
+	const want = `
+Before production
+- nobody is\nnotified
+    paceline secret set hook --cluster staging
+    paceline notifier create ops --cluster staging
+- n1 is alone
+    paceline agent FLAGS
+    printf '\nA=b\n'
+`
+
+	var b strings.Builder
+	err := errors.Join(monitorcmd.WriteGaps(&b, nil, "staging"), monitorcmd.WriteGaps(&b, gaps, "staging"))
+	if err != nil || b.String() != want {
+		t.Errorf("got %v:\n%s", err, &b)
 	}
 }

@@ -12,6 +12,9 @@ import (
 // unitEnvFile is the EnvironmentFile of the systemd unit.
 const unitEnvFile = "/etc/paceline/paceline.env"
 
+// IsStartedByUnit reports whether this process belongs to Paceline's systemd unit, whose ConfigurationDirectory has the file of settings.
+func IsStartedByUnit() bool { return os.Getenv("CONFIGURATION_DIRECTORY") == filepath.Dir(unitEnvFile) }
+
 // SecretFiles returns the files that instances must not read, by flag; "" where a flag is not set.
 func (c *Config) SecretFiles() map[string]string {
 	return map[string]string{

@@ -34,10 +34,11 @@ func (h *Handlers) getStatus(c *api.Call) error {
 	}
 
 	evidence := h.deps.Evidence(c.Ctx)
-	result := diagnosis.Diagnose(diagnosis.Input{
+	in := diagnosis.Input{
 		Node: c.Node(), State: s, Now: c.Cluster().Now(), Age: c.Stale, Cluster: cluster, Evidence: evidence,
 		IsForAdmin: c.HasRole(api.Admin), MayNameKeys: c.HasRole(api.Admin),
-	})
+	}
+	result := diagnosis.Diagnose(in)
 
 	v := &overview{
 		// Without a leader since its start, a node's clock goes on from the newest entry.
@@ -45,6 +46,7 @@ func (h *Handlers) getStatus(c *api.Call) error {
 		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{},
 	}
 	st := v.status(c.Node(), cluster)
+	st.Gaps = diagnosis.Gaps(in)
 
 	reshards := h.deps.RunningReshards(c.Ctx, s)
 	for n, k := range st.Keyspaces {
