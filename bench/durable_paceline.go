@@ -41,7 +41,7 @@ type ownedShard struct {
 // startCounterCluster runs the service with turns if system has them, or else with the storage protocol of durable keys. A
 // binary without that runs it on a stored keyspace.
 func startCounterCluster(ctx context.Context, system *paceline, self, dir string) (*counterCluster, error) {
-	help, err := outputOf(system.path, "agent", "--help")
+	help, err := fullHelpOf(system.path, "agent")
 	if err != nil {
 		return nil, err
 	}

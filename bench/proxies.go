@@ -186,6 +186,15 @@ func outputOf(binary string, args ...string) (string, error) {
 	return string(text), nil
 }
 
+// fullHelpOf returns a command's help with all its flags. The binary may be of a release without --help-all.
+func fullHelpOf(binary, command string) (string, error) {
+	help, err := outputOf(binary, command, "--help")
+	if err != nil || !strings.Contains(help, "--help-all") {
+		return help, err
+	}
+	return outputOf(binary, command, "--help-all")
+}
+
 // loopback is a free address for a proxy to listen on.
 func loopback() (string, error) {
 	ports, err := freePorts(1)
@@ -204,7 +213,7 @@ func (p *paceProxy) fronts() bool       { return true }
 func (p *paceProxy) lacks(setup) string { return "" }
 
 func (p *paceProxy) version() (string, error) {
-	help, err := outputOf(p.path, "agent", "--help")
+	help, err := fullHelpOf(p.path, "agent")
 	if err != nil {
 		return "", err
 	}

@@ -195,7 +195,7 @@ func (p *pair) compareCounters(ctx context.Context, row key, wantsTurns bool) er
 	var sides [2]side
 	var stacks [2]*counterCluster
 	for k, name := range p.names {
-		help, err := outputOf(p.binaries[name], "deploy", "--help")
+		help, err := fullHelpOf(p.binaries[name], "deploy")
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}

@@ -55,6 +55,7 @@ func Main(version string, added ...*config.AddedServer) int {
 // NewRoot makes the whole command tree: what needs only the API, and what runs
 // nodes.
 func NewRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
+	o.Everyday = everyday()
 	root := cli.New(o)
 
 	agent, dev, demo, recovery := agentCommand(o.Version, added), devCommand(o.Version), demoCommand(), recoverCommand()

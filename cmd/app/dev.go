@@ -80,7 +80,7 @@ also accepts its file's hosts and those of --allow-host, but no others, which ke
 
 A save restarts only the program: durable keys stay, new requests wait, and running ones get 2 seconds. If the
 program fails, requests get 503 with its error until the next save. It watches what a deploy uploads, a
-build's sources and .env, but not *.log, hidden folders, node_modules, vendor, venv, or files in
+build's sources and .env, but not *.log, hidden directories, node_modules, vendor, venv, or files in
 .pacelinewatchignore. A data file that the program keeps writing is named, and no longer watched. There is one
 node and one instance, and nothing times out. Links and crons work; the file's HTTPS, access rules, checks and volumes do not.
 

@@ -6,19 +6,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// topics are the headings of `paceline --help`, in order, with the commands listed under each.
+// topics are the headings of `paceline help --all`, in order, with the commands listed under each.
 var topics = []struct {
 	title    string
 	commands []string
 }{
-	{"Everyday", []string{"new", "dev", "deploy", "status", "logs", "apply"}},
-	{"Programs", []string{"artifact", "cron", "exec", "group", "instance", "rollout", "run", "runs", "secret", "template"}},
-	{"Declarative files", []string{"compose", "convert", "export", "plan"}},
+	{"Programs", []string{"artifact", "cron", "deploy", "dev", "exec", "group", "instance", "logs", "new", "rollout", "run", "runs", "secret", "template"}},
+	{"Declarative files", []string{"apply", "compose", "convert", "export", "plan"}},
 	{"Scaling", []string{"autoscaler", "backtest", "cost", "decision", "history", "metrics", "policy", "pool"}},
 	{"Traffic", []string{"certificate", "service", "session"}},
 	{"Data", []string{"backup", "durable", "job", "keyspace", "kv", "set-aside", "shard", "volume"}},
 	{"Cluster", []string{"agent", "cluster", "keygen", "network", "node", "recover", "upgrade"}},
-	{"Monitoring", []string{"events", "health", "notifier", "top", "ui"}},
+	{"Monitoring", []string{"events", "health", "notifier", "status", "top", "ui"}},
 	{"Access", []string{"audit", "login", "logout", "token"}},
 	{otherTopic, []string{"api", "demo", "docs", "sample", "version"}},
 }

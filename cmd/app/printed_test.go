@@ -167,6 +167,9 @@ func (trees *commandTrees) parse(args []string, whole bool) error {
 	if _, noValue := errors.AsType[*pflag.ValueRequiredError](err); noValue && !whole {
 		return nil
 	}
+	if errors.Is(err, pflag.ErrHelp) { // --help-all
+		return nil
+	}
 	if err != nil {
 		return err
 	}

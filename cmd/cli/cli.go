@@ -38,7 +38,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/volumecmd"
 )
 
-// commands are the constructors of the top-level commands by name, in the order of `paceline --help`.
+// commands are the constructors of the top-level commands by name, by the topics of `paceline help --all`.
 var commands = map[string]func(*command.Env) *cobra.Command{
 	"deploy": deploycmd.Command,
 	"status": monitorcmd.StatusCommand,
@@ -120,6 +120,8 @@ type Options struct {
 	RunningDevs func() []string
 	// Resolver looks up host names; that of the system when nil.
 	Resolver command.Resolver
+	// Everyday shortens the --help of commands, by their paths.
+	Everyday map[string]Everyday
 }
 
 // New returns the root command with the commands that need only the API. The caller may add others; [Run] executes it.
@@ -140,19 +142,23 @@ func New(o Options) *cobra.Command {
 	root.SetIn(o.In)
 	root.SetOut(o.Out)
 	root.SetErr(o.Err)
-	if o.OmitVerbs {
-		return root
+	if !o.OmitVerbs {
+		addVerbs(env, root, o.Args)
 	}
+	addHelp(root, o.Everyday)
+	return root
+}
 
-	if len(o.Args) > 0 && commands[o.Args[0]] != nil {
-		root.AddCommand(commands[o.Args[0]](env))
+// addVerbs adds the top-level command that the arguments begin with, or else all of them.
+func addVerbs(env *command.Env, root *cobra.Command, args []string) {
+	if len(args) > 0 && commands[args[0]] != nil {
+		root.AddCommand(commands[args[0]](env))
 	} else {
 		for _, construct := range commands {
 			root.AddCommand(construct(env))
 		}
 	}
 	regularize(env, root)
-	return root
 }
 
 // newRoot makes the command `paceline` with the global flags.
@@ -169,7 +175,6 @@ func newRoot(env *command.Env) *cobra.Command {
 		DisableAutoGenTag: true,
 	}
 	root.SetFlagErrorFunc(flagError)
-	root.SetHelpFunc(helpWithSuggestions(root))
 
 	showUsage := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
@@ -202,11 +207,11 @@ func newRoot(env *command.Env) *cobra.Command {
 	return root
 }
 
-const rootExample = `  paceline dev &
-  paceline deploy web ./build/web --route --min 3
-  paceline status
-  paceline logs web
-  paceline apply -f fleet/`
+const rootExample = `  paceline new cart
+  paceline dev ./cart
+  paceline cluster create production root@203.0.113.1 root@203.0.113.2 root@203.0.113.3
+  paceline deploy ./cart --host shop.example.com
+  paceline status`
 
 // Run executes the root command, prints its error on standard error, and returns the exit code.
 func Run(ctx context.Context, root *cobra.Command, args []string) int {

@@ -23,6 +23,8 @@ func flagError(c *cobra.Command, err error) error {
 	var value *pflag.InvalidValueError
 	var unknown *pflag.NotExistError
 	switch {
+	case errors.Is(err, pflag.ErrHelp): // from --help-all; cobra then prints the help
+		return pflag.ErrHelp
 	case !c.HasParent() && c.Flags().NArg() > 0: // the flag is meant for a command that does not exist
 		return errUnknownCommand(c, c.Flags().Args())
 	case errors.As(err, &value):

@@ -58,8 +58,7 @@ func errUnknownCommand(root *cobra.Command, args []string) error {
 
 // helpWithSuggestions returns the help function of all commands. Asked about a verb without its noun, it names the commands
 // that have this verb, and shows the help of a single one.
-func helpWithSuggestions(root *cobra.Command) func(*cobra.Command, []string) {
-	showHelp := root.HelpFunc()
+func helpWithSuggestions(root *cobra.Command, showHelp func(*cobra.Command, []string)) func(*cobra.Command, []string) {
 	return func(cmd *cobra.Command, line []string) {
 		word := helpSubject(root)
 		meant := meantCommands(root, word)

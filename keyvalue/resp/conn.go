@@ -234,7 +234,7 @@ func config(c *client, ctx context.Context, args [][]byte) {
 	case "resetstat":
 		c.out = redcon.AppendOK(c.out)
 	default:
-		c.fail("ERR CONFIG %s is not supported: see `paceline keyspace` and `paceline agent --help`", shorten(bytes.ToUpper(args[1])))
+		c.fail("ERR CONFIG %s is not supported: see `paceline keyspace` and `paceline agent --help-all`", shorten(bytes.ToUpper(args[1])))
 	}
 }
 

@@ -40,7 +40,7 @@ func backupScheduleFields(cmd *cobra.Command) *spec.Fields {
 	f.Text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'; or a name such as @daily")
 	f.Text(cmd, "time-zone", "timeZone", "time zone of --at, such as Europe/Berlin (default UTC)")
 	f.Text(cmd, "dir", "dir", "`directory` on the leading node, at or below the --backup-dir of its agent")
-	cmd.Flags().String("s3", "", "bucket and folder in S3-compatible storage, as s3://BUCKET/FOLDER")
+	cmd.Flags().String("s3", "", "bucket and directory in S3-compatible storage, as s3://BUCKET/DIRECTORY")
 	f.Text(cmd, "s3-endpoint", "s3.endpoint", "`URL` of the storage service, such as https://s3.eu-central-1.amazonaws.com")
 	f.Text(cmd, "s3-region", "s3.region", "region of the bucket (default: ask the service)")
 	f.Text(cmd, "s3-access-key-id", "s3.accessKeyId", "ID of the access key")

@@ -64,7 +64,7 @@ func DescribeQuorum(st client.ClusterStatus) string {
 
 func clusterStatus(env *command.Env) *cobra.Command {
 	var watch *bool
-	cmd := env.Verb("status", "Show the leader, members and failure tolerance", "paceline cluster status\npaceline cluster status --watch", command.Exactly(0),
+	cmd := env.Verb("status", "Show the leader, nodes and failure tolerance", "paceline cluster status\npaceline cluster status --watch", command.Exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			read := func(ctx context.Context, opts ...client.Option) (*client.ClusterStatus, error) {
 				return c.Cluster(ctx, append(opts, client.WithFilter("wait", StatusWaitLimit))...)

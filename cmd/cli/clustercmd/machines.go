@@ -86,7 +86,7 @@ func clusterAdd(env *command.Env) *cobra.Command {
 settings of an existing machine, except for its zone, labels and capacity. The command also
 needs root on the existing machines, to add the new ones to their private network.
 
-A machine that already is a member is only added to your login.`
+A machine that already is in the cluster is only added to your login.`
 	flags.add(cmd)
 	return cmd
 }
@@ -281,7 +281,7 @@ type machineFlags struct {
 }
 
 func addBinaryFlag(cmd *cobra.Command) {
-	cmd.Flags().String("binary", "", "Linux binary to install, or an archive or the folder of \"make dist\" (default: this program)")
+	cmd.Flags().String("binary", "", "Linux binary to install, or an archive or the directory of \"make dist\" (default: this program)")
 }
 
 func (f *machineFlags) add(cmd *cobra.Command) {
@@ -340,7 +340,7 @@ func checkAgentFlag(root *cobra.Command, s machines.Setting) error {
 			continue
 		}
 		if err := agent.Flags().Set(s.Flag, s.Value); err != nil {
-			return exit.Usagef("--set %s: %v", s.Flag, err).WithHint("see: paceline agent --help")
+			return exit.Usagef("--set %s: %v", s.Flag, err).WithHint("see: paceline agent --help-all")
 		}
 	}
 	return nil

@@ -86,7 +86,7 @@ func nodeGet(env *command.Env) *cobra.Command {
 			}
 			return n, err
 		}))
-	cmd.Long = `Show a node and its listeners: TRAFFIC, HTTP and HTTPS are those of --traffic-addr, --http-addr and --https-addr.
+	cmd.Long = `Show a node and its ports: TRAFFIC, HTTP and HTTPS are those of --traffic-addr, --http-addr and --https-addr.
 INSTANCES says whether instances may start there. They are refused if they would listen on a public
 address and the node lacks --allow-public-instances.
 

@@ -37,7 +37,7 @@ func (v *verbs) stop() *cobra.Command {
 
 Dependents stop first. A service stays stopped, whatever its minimum size and its policies, until
 start, restart, up or an apply. Its crons are paused until then, but an apply resumes only those that
-are in the files. A task, a cron's command or a one-off run that is under way continues.`
+are in the files. A one-off service, a cron's command or a run that is under way continues.`
 	return cmd
 }
 

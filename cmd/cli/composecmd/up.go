@@ -77,7 +77,7 @@ func (v *verbs) up() *cobra.Command {
 This is "paceline apply --wait" for the project, or for the named services and those that they depend
 on. It names the differences from Docker Compose that may need action, and waits until the services
 are healthy, also with -d. A new version that fails is rolled back, unless it may have converted a
-volume's files; the other services keep theirs. Services and tasks that have completed run again.
+volume's files; the other services keep theirs. Services that have completed, including one-off ones, run again.
 Without -d, it then follows the logs; Ctrl-C leaves the services running.
 
 A change that an old checkout or a wrong .env could cause, such as a new public port, shows its plan
@@ -225,7 +225,7 @@ func (v *verbs) pull() *cobra.Command {
 		})
 	cmd.Long = cmd.Short + `.
 
-A service keeps the digest of its image until you pull. This pins each tag to its present digest, and
+A service keeps the digest of its image until you pull. This resolves each tag to its present digest, and
 restarts nothing. The nodes download the images when up rolls them out.`
 
 	cmd.Flags().BoolP("quiet", "q", false, "has no effect: no progress is shown")

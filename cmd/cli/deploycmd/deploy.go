@@ -60,7 +60,7 @@ func Command(env *command.Env) *cobra.Command {
 	var build buildFlags
 	var reason *string
 	var detach, dryRun *bool
-	cmd = env.Verb("deploy [GROUP] [PATH]", "Upload a program and roll it out, rolling back if it fails",
+	cmd = env.Verb("deploy [GROUP] [PATH]", "Deploy a folder or a program, and roll back if it fails",
 		"paceline deploy                                  # this folder: its paceline.yaml, compose.yaml or Dockerfile\n"+
 			"paceline deploy --host shop.example.com          # the same, with HTTPS; saves the host\n"+
 			"paceline deploy ./cart --dry-run                 # the plan for another folder\n"+
@@ -125,22 +125,25 @@ func Command(env *command.Env) *cobra.Command {
 			return d.awaitCertificates(ctx, cmd, hosts)
 		})
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error { return prepareFolder(env, args) }
-	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
+	cmd.Long = `Deploy a folder or a program, and roll back if it fails.
 
 Without GROUP, it deploys the current folder, or one such as ./cart: its paceline.yaml, or else its compose.yaml,
 which it writes for a Dockerfile. It builds, shows the plan, applies that file, and prints the URL. Settings that the
 file omits are reset, but it asks before it removes a route, a protection, a variable or a secret.
 
 For a folder, --host sets up the route and HTTPS, and names missing DNS records; a new folder without one gets port 80.
-It asks once for the CA's terms, and which Compose service and ports are public; --accept-terms, --service,
---container-port and --publish answer instead. Hosts and ports are saved in the folder. Of the other flags, it accepts
-only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
 
-With GROUP, the settings come from the flags, and paceline.yaml is ignored.
+With GROUP, it deploys the program at PATH, or an --image. The settings come from the flags, and paceline.yaml is
+ignored. Settings that you do not specify keep their current values.
+
+The deploy of a folder asks once for the CA's terms, and which Compose service and ports are public; --accept-terms,
+--service, --container-port and --publish answer instead. Hosts and ports are saved in the folder. Of the other flags, it
+accepts only --dry-run, --plan, --detach, --wait-watch, --https-wait, --change-volumes and --adopt-data.
+
 PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is
 a directory with a Dockerfile, which your own docker command builds, also for --dry-run. The program must
 listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
-Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
+The program becomes the next version of the group's template. Ctrl-C stops watching; the rollout continues.
 If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
 in their common encodings.
 

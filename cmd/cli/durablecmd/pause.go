@@ -20,7 +20,7 @@ const loopHelp = `To end a loop of messages between the keys anna and ben, run t
   paceline durable resume bank anna`
 
 func durablePause(env *command.Env) *cobra.Command {
-	cmd := env.Verb("pause GROUP KEY", "Hold the messages to a durable key, and its alarm",
+	cmd := env.Verb("pause GROUP KEY", "Pause the messages to a durable key, and its alarm",
 		"paceline durable pause bank anna", command.Exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if _, err := apply(ctx, c, args[0], changeOf(args[1], durablekeys.Pause)); err != nil {

@@ -42,7 +42,7 @@ const (
 // CodeNoCertificate is the kind of error that exits with [NoCertificate].
 const CodeNoCertificate fsm.Kind = "no_certificate"
 
-// Help lists the exit codes for `paceline --help`.
+// Help lists the exit codes for `paceline help --all`.
 const Help = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 unavailable\n(no leader, no reachable node, or too few in-sync replicas), 7 permission denied, 8 no certificate,\n10 plan has changes."
 
 // Status ends the program with an exit code and no message, because the command's output has explained it.

@@ -194,7 +194,7 @@ func groupScale(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = `Set a group's desired size.
 
-If the group has policies, they override this size. To hold it, first suspend
+If the group has policies, they override this size. To keep it, first suspend
 them with "paceline autoscaler suspend".`
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
 	cmd.Flags().IntVar(&from, "from", 0, "only scale if the current desired size equals this value")

@@ -21,7 +21,7 @@ import (
 // which few need, is set by a file.
 func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 	cmd.Flags().Bool("no-service", false, "do not route traffic to the group")
-	cmd.Flags().Bool("route", false, "route requests from the nodes' shared listener to the group")
+	cmd.Flags().Bool("route", false, "route requests from the nodes' shared port to the group")
 	f.Tie(cmd, "no-service", "service", func(c *cobra.Command) (any, error) { return nil, checkNoService(c) })
 	// An empty list of listeners means the shared listener.
 	f.Tie(cmd, "route", "service.listeners", func(c *cobra.Command) (any, error) {
@@ -31,7 +31,7 @@ func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 		return []any{}, refuseFalse(c, "route")
 	})
 	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, or none (repeatable); "+
-		"an update keeps the shared listener unless --route=false is set")
+		"an update keeps the shared port unless --route=false is set")
 	f.Tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return readListeners(c) })
 	f.List(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
 	f.Text(cmd, "path-prefix", "service.pathPrefix", "path prefix to match")

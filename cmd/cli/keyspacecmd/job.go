@@ -61,7 +61,7 @@ The job is canceled when the command exits. --timeout limits how long it may run
 	f.IntVar(&job.Limit, "limit", 0, "number of results for --reduce top (default 10)")
 	f.StringVar(&job.Map.Group, "group", "", "group whose instances run the map step")
 	f.StringVar(&job.Map.Path, "path", "", "HTTP path on the instances that receives the values, such as /words")
-	f.IntVar(&job.Parallel, "parallel", 0, "number of tasks sent to the instances concurrently, at most one for each shard (default 8)")
+	f.IntVar(&job.Parallel, "parallel", 0, "number of requests sent to the instances concurrently, at most one for each shard (default 8)")
 	for flag, path := range map[string]string{
 		"prefix": "prefix", "value": "map.value", "by": "map.by", "reduce": "reduce", "limit": "limit", "group": "map.group", "path": "map.path", "parallel": "parallel",
 		"skip-invalid": "skipInvalid",

@@ -107,7 +107,7 @@ func keyspaceFields(cmd *cobra.Command) *spec.Fields {
 	f.Text(cmd, "placement", "placement", "shard placement: balanced (equal shard counts; the default), ring (consistent hashing) or load (similar request rates; for owners that route by shard, and the default for durable keys)")
 	f.Duration(cmd, "release-timeout", "releaseTimeout", "how long an owner may take to release a shard that is moving (default 30s); for durable keys, the time for requests in flight (default 200ms)")
 	f.Bool(cmd, "frozen", "frozen", "only move a shard when its owner has terminated")
-	f.Bool(cmd, "alarms-paused", "alarmsPaused", "in the keyspace GROUP-data, hold back the alarms, messages and tasks of durable keys; --alarms-paused=false runs the overdue ones")
+	f.Bool(cmd, "alarms-paused", "alarmsPaused", "in the keyspace GROUP-data, pause the alarms, messages and tasks of durable keys; --alarms-paused=false runs the overdue ones")
 	command.CompleteWords(cmd, "eviction", fsm.NoEviction, fsm.EvictVolatileTTL, fsm.EvictAllKeysRandom)
 	command.CompleteWords(cmd, "replication", fsm.Primary, fsm.Multi)
 	command.CompleteWords(cmd, "transactions", fsm.Atomic, fsm.PerShard)

@@ -17,7 +17,7 @@ import (
 func Command(env *command.Env) *cobra.Command {
 	var o client.LogOptions
 	var access *accessLog
-	cmd := env.Verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, including the last one that failed, or its requests",
+	cmd := env.Verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, or its requests",
 		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs web --since 10m --timestamps\npaceline logs 7QK3ZN\npaceline logs web --access -f --status 5xx", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if access.isWanted() {
@@ -40,7 +40,7 @@ func Command(env *command.Env) *cobra.Command {
 			}
 			return err
 		})
-	cmd.Long = cmd.Short + ".\n\nThe values of an instance's secrets, and API tokens, are shown as *."
+	cmd.Long = cmd.Short + ".\n\nThe logs include the last instance that failed. The values of an instance's secrets, and API tokens, are shown as *."
 	logs.Flags(env.Out, cmd, &o)
 	access = accessLogFlags(env.Out, cmd)
 	return env.Complete(cmd, command.GroupNames)

@@ -277,7 +277,7 @@ func volumeAdopt(env *command.Env) *cobra.Command {
 
 Use it after a restore into a new cluster, a forced recovery, or after moving a disk to another node. All nodes
 are asked for their copies. Without --force, it is refused if a node does not respond, another node has a newer
-copy, or this copy is retired, incomplete, emptied, or held because its disk was cloned or reverted.
+copy, or this copy is retired, incomplete, emptied, or blocked because its disk was cloned or reverted.
 If the volume's node is down, make sure that the machine is really off.`
 	cmd.Flags().BoolVar(&req.Force, "force", false, "adopt the copy even if it may lack data")
 	cmd.Flags().StringVar(&req.ID, "id", "", "ID of the copy, if the node has several")

@@ -26,7 +26,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.BackupDir, "backup-dir", c.BackupDir, "existing directory in which backup schedules may write while this node leads; it is hidden from instances")
 	f.Int64Var(&c.StoreMemoryMiB, "store-memory", c.StoreMemoryMiB, "memory for the keys and values of keyspaces, in MiB or with a unit; writes beyond it are refused (default: about half of what the process may use)")
 
-	f.StringVar(&c.Bind, "bind", cmp.Or(c.Bind, "127.0.0.1"), "IP address for listeners that have no address of their own; 0.0.0.0 for all interfaces")
+	f.StringVar(&c.Bind, "bind", cmp.Or(c.Bind, "127.0.0.1"), "IP address for ports that have no address of their own; 0.0.0.0 for all interfaces")
 	f.IntVar(&c.PortBase, "port-base", cmp.Or(c.PortBase, DefaultPortBase), "API port, from which the other ports are offset; nodes on one machine need bases at least 100 apart")
 	f.StringVar(&c.APIAddr, "api-addr", c.APIAddr, "listen address of the HTTP API (default: --bind, at --port-base)")
 	f.StringVar(&c.PeerAddr, "peer-addr", c.PeerAddr, "listen address for Raft and calls between nodes (default: --bind, at --port-base + 1)")

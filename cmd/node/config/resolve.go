@@ -95,7 +95,7 @@ func suggest(f *pflag.FlagSet, key string) string {
 		}
 	})
 	if best == "" {
-		return `remove it; the keys are the flags in "paceline agent --help"`
+		return `remove it; the keys are the flags in "paceline agent --help-all"`
 	}
 	return fmt.Sprintf("did you mean %q?", best)
 }
