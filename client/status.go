@@ -202,6 +202,9 @@ type GroupSummary struct {
 	Set string `json:"set,omitempty"`
 	// ServesSet is true if the set's name leads to this member.
 	ServesSet bool `json:"servesSet,omitempty"`
+	// URL is where visitors reach the group's public HTTP service; omitted while HTTPS has no certificate, or if all hosts are
+	// wildcards. Without a host it has the address that a node knows for itself, which may be private.
+	URL string `json:"url,omitempty"`
 	GroupCounts
 	// Policies are the group's policies, with their latest metric values.
 	Policies []PolicySummary `json:"policies"`

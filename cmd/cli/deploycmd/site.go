@@ -9,20 +9,16 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
-	"github.com/pacelinehq/paceline/cmd/cli/logins"
 	"github.com/pacelinehq/paceline/cmd/cli/trafficcmd"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/siteurl"
 )
 
-const (
-	lookupTimeout = 5 * time.Second
-	termsURL      = "https://letsencrypt.org/repository/"
-)
+const termsURL = "https://letsencrypt.org/repository/"
 
 // askForTerms has the user accept the terms of Let's Encrypt, if the cluster has no CA.
 func (s *setup) askForTerms(ctx context.Context) error {
@@ -70,7 +66,7 @@ func (s *setup) checkDNS(ctx context.Context) error {
 	addresses := siteAddresses(ctx, s.env, s.c)
 	var absent []string
 	for _, host := range s.hosts {
-		found, err := lookUp(ctx, s.env, host)
+		found, err := s.env.LookUp(ctx, host)
 		failure, _ := errors.AsType[*net.DNSError](err)
 		missing, foreign := without(addresses, found), without(found, addresses)
 
@@ -107,17 +103,6 @@ func (s *setup) checkDNS(ctx context.Context) error {
 	return err
 }
 
-func lookUp(ctx context.Context, env *command.Env, host string) ([]netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-
-	found, err := env.Resolver.LookupNetIP(ctx, "ip", host)
-	for k := range found {
-		found[k] = found[k].Unmap()
-	}
-	return found, err
-}
-
 func without(addresses, others []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addresses), func(a netip.Addr) bool { return slices.Contains(others, a) })
 }
@@ -138,10 +123,8 @@ func records(host string, addresses []netip.Addr) string {
 // siteAddresses returns the addresses at which visitors probably reach the nodes. The nodes know only their private ones, so the
 // machines of the login come first.
 func siteAddresses(ctx context.Context, env *command.Env, c *client.Client) (addresses []netip.Addr) {
-	if login, _ := env.Cluster.Login(); login != nil { // the command has connected, so it can be read
-		for _, m := range login.Machines {
-			addresses = append(addresses, outerAddress(ctx, env, m))
-		}
+	for _, m := range env.OuterMachines(ctx) {
+		addresses = append(addresses, m.Address)
 	}
 
 	if len(addresses) == 0 {
@@ -152,62 +135,41 @@ func siteAddresses(ctx context.Context, env *command.Env, c *client.Client) (add
 			}
 		}
 	}
-	return slices.Compact(slices.DeleteFunc(addresses, func(a netip.Addr) bool { return !a.IsValid() }))
-}
-
-// outerAddress returns a machine's public address, or else the one at which ssh reaches it, as behind a cloud's NAT.
-func outerAddress(ctx context.Context, env *command.Env, m logins.Machine) netip.Addr {
-	if m.Address.IsGlobalUnicast() && !m.Address.IsPrivate() {
-		return m.Address
-	}
-	if address, err := netip.ParseAddr(m.SSH.Host); err == nil {
-		return address
-	}
-	if found, _ := lookUp(ctx, env, m.SSH.Host); len(found) > 0 { // an alias of ssh has none
-		return found[0]
-	}
-	return m.Address
+	return slices.Compact(addresses)
 }
 
 // printURL says where clients reach a public HTTP service. It omits a host that has no certificate, which other messages explain.
 func (g *folderGroup) printURL(ctx context.Context, env *command.Env) error {
 	s := g.after.Service
-	hosts := slices.DeleteFunc(slices.Clone(s.Hosts), func(host string) bool { return strings.HasPrefix(host, "*") })
-	if s.CanonicalHost != "" {
-		hosts = []string{s.CanonicalHost}
-	}
-	own := slices.IndexFunc(s.Listeners, func(l fsm.Listener) bool { return l.Port != 0 && l.Protocol != fsm.ProtocolTCP })
-
-	switch {
-	case s.HasHTTPS():
-		return g.printSecureURL(ctx, hosts)
-	case own < 0:
+	if !s.HasHTTPS() && !siteurl.HasOwnPort(s) {
 		return g.printCurl(ctx, s)
-	case len(s.Hosts) == 0:
-		for _, address := range siteAddresses(ctx, env, g.c) {
-			hosts = append(hosts, address.String())
+	}
+
+	var cluster siteurl.Cluster
+	cluster.Nodes, _ = command.AllPages(ctx, g.c.ListNodes) // the deploy has succeeded either way
+	if s.HasHTTPS() {
+		certs, _ := trafficcmd.CertificatesOf(ctx, g.c, g.name) // likewise
+		cluster.HasCertificate = func(host string) bool {
+			return slices.ContainsFunc(certs, func(c client.Certificate) bool { return c.Host == host && len(c.ServedBy) > 0 })
 		}
 	}
-	if len(hosts) == 0 {
-		return nil
+	if len(s.Hosts) == 0 {
+		cluster.OuterAddress = firstAddressUp(env.OuterMachines(ctx), cluster.Nodes)
 	}
-	return g.sayURL("http", net.JoinHostPort(hosts[0], fmt.Sprint(s.Listeners[own].Port)), ":80")
+
+	if url := cluster.Of(s); url != "" {
+		return g.out.Say("%s is at %s", g.name, url)
+	}
+	return nil
 }
 
-func (g *folderGroup) printSecureURL(ctx context.Context, hosts []string) error {
-	certs, _ := trafficcmd.CertificatesOf(ctx, g.c, g.name) // the deploy has succeeded either way
-	k := slices.IndexFunc(certs, func(c client.Certificate) bool { return slices.Contains(hosts, c.Host) && len(c.ServedBy) > 0 })
-	if k < 0 {
-		return nil
+// firstAddressUp returns the address of the first machine whose node is not known to be down; "" if there is none.
+func firstAddressUp(machines []command.OuterMachine, nodes []fsm.Node) string {
+	for _, m := range machines {
+		isDown := slices.ContainsFunc(nodes, func(n fsm.Node) bool { return n.Name == m.Node && n.State == fsm.NodeStateDown })
+		if !isDown {
+			return m.Address.String()
+		}
 	}
-
-	port := "443"
-	if n, err := g.c.GetNode(ctx, certs[k].ServedBy[0]); err == nil {
-		_, port, _ = net.SplitHostPort(n.HTTPS) // it serves the certificate, so it has that listener
-	}
-	return g.sayURL("https", net.JoinHostPort(certs[k].Host, port), ":443")
-}
-
-func (g *folderGroup) sayURL(scheme, authority, defaultPort string) error {
-	return g.out.Say("%s is at %s://%s%s", g.name, scheme, strings.TrimSuffix(authority, defaultPort), cmp.Or(g.after.Service.PathPrefix, "/"))
+	return ""
 }

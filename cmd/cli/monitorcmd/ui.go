@@ -32,6 +32,9 @@ import (
 // uiHeaderTime is how long a browser may take for the head of a request.
 const uiHeaderTime = 10 * time.Second
 
+// machinesHeader has [UI].Machines as JSON, in the response that brings the page the URLs of services.
+const machinesHeader = "Paceline-Machines"
+
 // UICommand makes `paceline ui`.
 func UICommand(env *command.Env) *cobra.Command {
 	var noOpen bool
@@ -41,7 +44,7 @@ func UICommand(env *command.Env) *cobra.Command {
 			if _, err := c.Cluster(ctx); err != nil {
 				return err
 			}
-			ended, err := UI{Port: port, NoOpen: noOpen, Out: env.Out.Stdout, Err: env.Out.Stderr}.Start(ctx, c)
+			ended, err := UI{Port: port, NoOpen: noOpen, Machines: env.OuterMachines(ctx), Out: env.Out.Stdout, Err: env.Out.Stderr}.Start(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -60,6 +63,8 @@ type UI struct {
 	// Port is on loopback; 0 for a free one.
 	Port   int
 	NoOpen bool
+	// Machines give the page the addresses for its links to services, which nodes behind NAT do not know.
+	Machines []command.OuterMachine
 	// Demo, if set, answers the signed-in browser below /demo/.
 	Demo     http.Handler
 	Out, Err io.Writer
@@ -71,7 +76,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if err != nil {
 		return nil, err
 	}
-	gateway := newUIGateway(c, l.Addr().String(), u.Demo)
+	gateway := newUIGateway(c, l.Addr().String(), u.Demo, u.Machines)
 	link := "http://" + gateway.host + "/ui/#login=" + gateway.key
 	if u.Demo != nil {
 		link += "&demo"
@@ -114,7 +119,9 @@ type uiGateway struct {
 	key string // of the link; "" when it was used
 }
 
-func newUIGateway(c *client.Client, host string, demo http.Handler) *uiGateway {
+func newUIGateway(c *client.Client, host string, demo http.Handler, machines []command.OuterMachine) *uiGateway {
+	machineList, _ := json.Marshal(machines) // they are names and addresses
+
 	return &uiGateway{
 		host: host, demo: demo, key: rand.Text(), pages: http.NewCrossOriginProtection(),
 		proxy: &httputil.ReverseProxy{
@@ -124,6 +131,12 @@ func newUIGateway(c *client.Client, host string, demo http.Handler) *uiGateway {
 				for _, own := range []string{"Cookie", signin.Header, "Origin", "Referer", "Sec-Fetch-Site"} {
 					r.Out.Header.Del(own)
 				}
+			},
+			ModifyResponse: func(r *http.Response) error {
+				if len(machines) > 0 && r.Request.URL.Path == "/v1/status" {
+					r.Header.Set(machinesHeader, string(machineList))
+				}
+				return nil
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 				refuse(w, http.StatusBadGateway, client.CodeUnreachable, "cannot reach any node: "+err.Error())

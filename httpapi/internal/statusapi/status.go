@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/routing/siteurl"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -190,6 +191,7 @@ func (v *overview) addInstance(i *fsm.Instance) {
 
 // addGroups lists the groups, those with problems first.
 func (v *overview) addGroups() {
+	sites := v.sites()
 	v.out.Groups = []client.GroupSummary{}
 	for name, g := range v.state.Groups.All() {
 		t := v.groups[name]
@@ -200,7 +202,7 @@ func (v *overview) addGroups() {
 		row := client.GroupSummary{
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			EveryNode: g.EveryNode, Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
-			Set: g.Set, ServesSet: servesSet(v.state, g),
+			Set: g.Set, ServesSet: servesSet(v.state, g), URL: sites.Of(g.Service),
 		}
 		v.out.Groups = append(v.out.Groups, row)
 	}
@@ -209,6 +211,21 @@ func (v *overview) addGroups() {
 	for k := range v.out.Groups {
 		v.out.Groups[k].Policies = v.policies(v.out.Groups[k].Name)
 	}
+}
+
+// sites returns what the URLs of services depend on. It leaves out the nodes that addNodes has found unreachable.
+func (v *overview) sites() (sites siteurl.Cluster) {
+	for name, n := range v.state.Nodes.All() {
+		if v.nodes[name].State != client.NodeUnreachable {
+			sites.Nodes = append(sites.Nodes, *n)
+		}
+	}
+
+	sites.HasCertificate = func(host string) bool {
+		c, has := v.state.Certificates.Get(host)
+		return has && c.Current != nil
+	}
+	return sites
 }
 
 // servesSet reports whether a group is a member to which the name of its set leads.
