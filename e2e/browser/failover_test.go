@@ -25,6 +25,7 @@ func newFailover(t *testing.T) failover {
 		k.signIn(c.procs[leader].API(), token)
 	}
 
+	k.see(".deploy-link", "^Create a sample group$")
 	drive(t, k.tab, `$('.deploy-link').click()`)
 	k.see("#sheet", "No node has Docker")
 	k.submit()

@@ -20,7 +20,7 @@ func TestOverviewKnowsSets(t *testing.T) {
 	drive(t, ctx, setTools+`
 	  const names = () => {
 	    draw()
-	    return [...document.querySelectorAll('.lineup tbody:first-of-type th')].map(th => [...th.children].map(e => e.textContent).join(': '))
+	    return [...document.querySelectorAll('.lineup tbody:first-of-type th')].map(th => [...th.querySelectorAll(':scope > :not(.version, .url)')].map(e => e.textContent).join(': '))
 	  }
 	  const serve = primary => { state.summary.groups = [1, 2, 3].map(n => ({ name: 'shop-db' + n, servesSet: n === primary })) }
 

@@ -5,7 +5,7 @@ import { hint } from './hint.js'
 import { remedies, remedyFor } from './remedies.js'
 import { setOf } from './sets.js'
 import { state } from './store.js'
-import { ago, stamp } from './words.js'
+import { ago, count, names, stamp } from './words.js'
 
 /**
  * @typedef {import('./diagnosis.js').Finding} Finding
@@ -36,8 +36,9 @@ export const findingsOfGroup = (state, group) => findingsAbout(state, GROUP_KIND
  * Draws findings below a page's headline; nothing if there are none.
  * @param {Finding[]} list
  * @param {string} [headline] a title that the page has already said
+ * @param {boolean} [isFolded] whether one line counts the findings, and opens them
  */
-export function findingList(list, headline) {
+export function findingList(list, headline, isFolded = false) {
   if (list.length === 0) return false
 
   const keys = new Set(list.map(f => f.key))
@@ -48,9 +49,18 @@ export function findingList(list, headline) {
   const alike = Map.groupBy([...firsts].flatMap(key => byKey.get(key) ?? []), f => byCause.has(f.key) ? f : likeness(f))
   const rows = [...alike.values()].map(([f, ...twins], k) => row(f, { effects: byCause.get(f.key), twins, isSaid: k === 0 && f.title === headline }))
 
+  const shown = isFolded ? 0 : SHOWN
+
   return h('section', { key: 'findings', class: 'findings', 'aria-label': 'Problems and warnings' },
-    h('ul', null, rows.slice(0, SHOWN)),
-    rows.length > SHOWN && h('details', null, h('summary', null, `${rows.length - SHOWN} more`), h('ul', null, rows.slice(SHOWN))))
+    h('ul', null, rows.slice(0, shown)),
+    rows.length > shown && h('details', null, h('summary', null, isFolded ? counts(list) : `${rows.length - shown} more`), h('ul', null, rows.slice(shown))))
+}
+
+/** @param {Finding[]} list */
+function counts(list) {
+  const problems = list.filter(f => f.level === 'bad').length, warnings = list.length - problems
+  const text = names([problems > 0 && count(problems, 'problem'), warnings > 0 && count(warnings, 'warning')].filter(Boolean))
+  return h('span', { class: problems > 0 ? 'failing' : 'short' }, text)
 }
 
 /**

@@ -56,4 +56,4 @@ export function listingPage({ title, about, route, path, acts, findings, heads, 
   }
 }
 
-const RESERVED = ['bar', 'notice', 'page', 'dialog', 'sheet', 'sheet-title', 'sheet-failure', 'found'] // ids of the document
+const RESERVED = ['bar', 'notice', 'page', 'dialog', 'sheet', 'sheet-title', 'sheet-failure', 'found', 'more-places'] // ids of the document

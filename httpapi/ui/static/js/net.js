@@ -6,6 +6,7 @@ import { now, sentence, setClock } from './words.js'
 export const link = {
   node: '', index: 0, at: 0, staleMs: 0, // of the last update
   home: '',    // the node that served the page
+  machines: [], // those of the login of `paceline ui`, with their outer addresses
   woke: 0,     // when the tab was last brought to the front
   problem: '', // what a node said when it refused to send updates
   locked: '',  // why a token is asked for; no node is asked again before there is one
@@ -54,6 +55,7 @@ async function ask(origin, path, options) {
     signal: options.signal ?? AbortSignal.timeout(options.method ? 15_000 : 6000),
   }).catch(err => { throw options.signal?.aborted ? err : new Error('The node is not responding.') })
   if (origin === location.origin) link.home ||= res.headers.get('Paceline-Served-By')
+  if (res.headers.has('Paceline-Machines')) link.machines = JSON.parse(res.headers.get('Paceline-Machines'))
   if (res.status !== 401) return res
   const err = await problem(res)
   if (origin !== location.origin && !sent.Authorization) {

@@ -1,7 +1,8 @@
 // The first click on a cluster without Docker: built-in sample servers with a policy, a shard map and sticky sessions.
 import { act } from './act.js'
+import { isUnsure } from './bar.js'
 import { h } from './dom.js'
-import { tally } from './judge.js'
+import { tally, unreachable } from './judge.js'
 import { draw } from './navigation.js'
 import { send, sleep } from './net.js'
 import { state } from './store.js'
@@ -44,15 +45,18 @@ export const hasDocker = () => /** @type {{ drivers?: string[] }[]} */ (state.no
 
 const sampleGroup = () => /** @type {{ name: string }[]} */ (state.groups).find(g => g.name === NAME)
 
-/** Whether the sample is the next step: no node can run an image, and the name is free. */
-export const offersSample = () => !hasDocker() && !sampleGroup()
+/** Whether something is wrong, or may be. No sample is offered then, because it would look like the remedy. */
+export const isOutage = () => state.problems.length > 0 || unreachable(state).size > 0 || isUnsure()
+
+/** Whether the sample can be tried: no node can run an image, the name is free, and nothing is wrong. */
+export const offersSample = () => !hasDocker() && !sampleGroup() && !isOutage()
 
 /**
  * A link to the form that suits the cluster.
  * @param {object} [props]
  */
 export function deployLink(props) {
-  if (offersSample()) return h('a', { ...props, href: '/ui/deploy#new' }, 'Create a sample group')
+  if (offersSample() && state.groups.length === 0) return h('a', { ...props, href: '/ui/deploy#new' }, 'Create a sample group')
   if (hasDocker()) return h('a', { ...props, href: '/ui/deploy#new' }, 'Deploy an image')
   return h('a', { ...props, href: '/ui/deploy' }, 'Deploy a program')
 }

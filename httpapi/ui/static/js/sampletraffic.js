@@ -3,7 +3,7 @@ import { act } from './act.js'
 import { h } from './dom.js'
 import { runAct } from './group/runs.js'
 import { pathOf } from './group/shared.js'
-import { HOST, NAME } from './sample.js'
+import { HOST, NAME, isOutage } from './sample.js'
 import { read, state } from './store.js'
 
 /**
@@ -30,7 +30,8 @@ export function sampleTraffic(groups) {
   /** @type {Run[]} */
   const runs = read(pathOf(g, 'runs')).value?.items ?? []
   const run = runs.find(isSending)
-  return run ? runAct(g, run.id, 'stop', 'Stop traffic', 'The sample will get no more requests, and its policy will scale it in.') : start(g)
+  if (run) return runAct(g, run.id, 'stop', 'Stop traffic', 'The sample will get no more requests, and its policy will scale it in.')
+  return !isOutage() && start(g)
 }
 
 /** @param {Group} g */

@@ -1,5 +1,6 @@
 // A group's HTTPS hosts, each with the state of its certificate.
 import { h } from '../dom.js'
+import { splitAddress } from '../reach.js'
 import { read, state } from '../store.js'
 import { ago, count, now } from '../words.js'
 
@@ -54,11 +55,12 @@ function hostLink(host, path) {
   return h('a', { href: `https://${host}${portSuffix()}${path}`, target: '_blank', rel: 'noopener noreferrer' }, host + path)
 }
 
-/** The port of a link. On loopback no balancer maps 443 to the listener, as with `paceline dev`. */
+/** The port of a link, as in routing/siteurl. */
 function portSuffix() {
   /** @type {{ https?: string }[]} */
   const nodes = state.nodes
-  return nodes.find(n => n.https)?.https?.match(/^(?:127\.[\d.]+|\[::1\])(:\d+)$/)?.[1] ?? ''
+  const port = splitAddress(nodes.find(n => n.https)?.https).port || 443
+  return port === 443 ? '' : ':' + port
 }
 
 /**

@@ -1,17 +1,19 @@
-// Is everything fine? If not: what, and why. Then the line-up, then what
-// happened.
+// Is everything fine? If not: what, and why. Then the services, what production
+// lacks, and what happened. On a phone, nothing may push the services off the first screen.
 import { h } from '../dom.js'
 import { age, isLate, isUnsure } from '../bar.js'
 import { chart, heat, room, timeAxis, timeScale } from '../chart.js'
 import { storesDurableKeys, totalKeys } from '../durable/counts.js'
 import { electionMarks, eventLines, freshElection, moveLines } from '../failover.js'
 import { findingList } from '../findings.js'
+import { gapList } from '../gaps.js'
 import { health } from '../health.js'
 import { judge } from '../judge.js'
 import { lineup } from '../lineup.js'
 import { memo } from '../memo.js'
 import { move } from '../motion.js'
-import { deployLink } from '../sample.js'
+import { isPhone } from '../parts.js'
+import { deployLink, isOutage } from '../sample.js'
 import { sampleTraffic } from '../sampletraffic.js'
 import { state } from '../store.js'
 import { endings, story, telling } from '../story.js'
@@ -24,7 +26,14 @@ const KEPT_FOR = 15 * 60_000
 const LATE_STATUS = 6000 // two reads of the status are missing
 
 export function overview() {
-  return { title: '', body: [verdict(isUnsure() ? unknown() : judge(state)), state.groups.length === 0 && first(), lineup(state), h('div', { class: 'halves' }, traffic(), recent())], after: move }
+  return {
+    title: '', after: move,
+    body: [
+      verdict(isUnsure() ? unknown() : judge(state)), state.groups.length === 0 && !isOutage() && first(),
+      lineup(state), gapList(state.summary.gaps), isPhone() && facts(),
+      h('div', { key: 'halves', class: 'halves' }, traffic(), recent()),
+    ],
+  }
 }
 
 const unknown = () => ({ level: 'watch', title: 'Cluster status is unknown', detail: `Last known status: ${judge(state).title}`, found: [] })
@@ -41,9 +50,9 @@ function verdict({ level, title, detail, href, said, found }) {
   return h('section', { class: 'verdict ' + level + (delay() > 0 ? ' late' : '') },
     h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),
     detail && h('p', null, detail),
-    findingList(found, said),
+    findingList(found, said, isPhone()),
     h('div', { key: 'acts', class: 'acts overview-acts' }, sampleTraffic(state.groups), deployLink({ key: 'deploy', class: 'act deploy-link' })),
-    facts())
+    !isPhone() && facts())
 }
 
 /** The age of the rows or of the status, whichever is late; 0 if neither is. */
