@@ -25,7 +25,8 @@ func TestOverviewLinksToServices(t *testing.T) {
 	k.signIn(c.procs["n2"].API(), c.run("token", "create", "anna", "--role", "admin"))
 	k.see(".first", "^Create a sample group")
 
-	c.run("deploy", "web", "--command", "@sample", "--cpu", "0.01", "--memory", "32", "--min", "3", "--route")
+	c.run("template", "create", "web", "--command", "@sample")
+	c.run("group", "create", "web", "--template", "web", "--min", "3", "--max", "3", "--route")
 	followLink := func(node string) {
 		url := drive(t, k.tab, serviceTools+`
 		  await until('a link to `+node+`', () => hrefOf('web') === 'http://' + state.nodes.find(n => n.name === '`+node+`').traffic + '/')
