@@ -46,7 +46,7 @@ func (s *setup) askForTerms(ctx context.Context) error {
 	return nil
 }
 
-// configureCA makes Let's Encrypt the CA of a cluster that has none. It asks again, because the build may have taken long.
+// configureCA makes Let's Encrypt the CA of a cluster that has none. It checks that again, because an admin may have chosen one during the build.
 func (s *setup) configureCA(ctx context.Context) error {
 	status, err := s.c.ACME(ctx, command.Strong)
 	if err != nil || status.Configured {

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cmd/cli/logins"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
@@ -76,7 +77,7 @@ func RenameRecoveryKeys(store logins.Store, from, to string) (paths []string, er
 	names, _ := fs.Glob(os.DirFS(store.Dir()), from+".*.recovery-key*") // a login's name is a valid pattern
 	for _, name := range names {
 		path := filepath.Join(store.Dir(), to+strings.TrimPrefix(name, from))
-		if err := os.Rename(filepath.Join(store.Dir(), name), path); err != nil {
+		if err := durable.Rename(filepath.Join(store.Dir(), name), path); err != nil {
 			return paths, err
 		}
 		paths = append(paths, path)
