@@ -2,6 +2,7 @@ package runcmd
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -75,8 +76,8 @@ func ExecCommand(env *command.Env) *cobra.Command {
 	cmd.Long = `Run a command inside a running instance, with its user, limits, sandbox and environment, and exit with its status.
 
 For a group, a healthy instance is preferred. COMMAND is a program in the instance's artifact or image, or one that
-the node allows; --trust-deployers allows sh and bash. With -it, the default is sh. Any other command runs
-without a shell. Without -t, input and output pass unchanged, so they can be redirected.
+the node allows; --trust-deployers allows all. It runs without a shell, and with -it the default is sh.
+Without -t, input and output pass unchanged, so they can be redirected.
 
 The command is killed when this program is interrupted, the connection is lost, or the instance stops. It never
 sees that as the end of its input. The exit code is 125 if the command could not start or has no exit status.`
@@ -126,6 +127,12 @@ func findExecTarget(ctx context.Context, c *client.Client, typed string) (string
 func RunWithConsole(ctx context.Context, env *command.Env, c *client.Client, group string, req client.RunRequest, flags Console) error {
 	req.Interactive = true
 	r, err := c.StartRun(context.WithoutCancel(ctx), group, req) // an interrupt needs the run's id to stop it
+	isShell := len(req.Command) > 0 && slices.Contains([]string{"sh", "bash"}, req.Command[0])
+	if isShell && client.CodeOf(err) == fsm.Invalid {
+		// The run of a process names a program outside its artifact by an absolute path.
+		req.Command = slices.Concat([]string{"/bin/" + req.Command[0]}, req.Command[1:])
+		r, err = c.StartRun(context.WithoutCancel(ctx), group, req)
+	}
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,8 @@ The exit code is 125 if the command could not start or its outcome is unknown.
 The output is exact, whereas "paceline runs logs" shows * in place of secrets and tokens.
 
 With -i the command gets standard input, and with -it a terminal. It then keeps no log, and is killed when this
-program is interrupted or the connection is lost. See also "paceline exec" and "paceline runs".`
+program is interrupted or the connection is lost. On nodes with --trust-deployers, it may be sh or any
+absolute path. See also "paceline exec" and "paceline runs".`
 	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "stop the command after this long (default 1h)")
 	cmd.Flags().Float64Var(&req.Resources.CPU, "cpu", 0, "CPU cores of the command, such as 0.5 or 500m (default: those of an instance)")
 	units.AcceptCPU(cmd.Flag("cpu"))

@@ -93,7 +93,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 
 // instanceFlags defines what instances may run, and the user, resources and addresses that they get.
 func (c *Config) instanceFlags(f *pflag.FlagSet) {
-	f.BoolVar(&c.TrustDeployers, "trust-deployers", c.TrustDeployers, "allow uploaded programs, all images, root in containers, code-loading variables and a shell for exec; templates get no path of this machine")
+	f.BoolVar(&c.TrustDeployers, "trust-deployers", c.TrustDeployers, "allow uploaded programs, all images, root in containers, code-loading variables and any command in exec; templates get no path of this machine")
 	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
 	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; any deployer can then run arbitrary code on this machine as the instance user")
 	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")

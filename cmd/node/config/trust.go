@@ -19,8 +19,11 @@ import (
 // AllowsArtifacts reports whether the node runs uploaded programs.
 func (c *Config) AllowsArtifacts() bool { return c.AllowArtifacts || c.TrustDeployers }
 
-// TrustsProcesses reports whether deployers may run any code as a process. A node that exposes Docker's socket starts no processes.
-func (c *Config) TrustsProcesses() bool { return c.TrustDeployers && !c.ExposesDockerSocket() }
+// TrustsProcesses reports whether deployers may run any code as a process. They may not on a node that starts none,
+// because they could open Docker's socket, or would listen on a public address.
+func (c *Config) TrustsProcesses() bool {
+	return c.TrustDeployers && !c.ExposesDockerSocket() && c.PrivateInstances()
+}
 
 // Allows returns what the node's flags let templates run. --trust-deployers adds no program and no network of the host.
 func (c *Config) Allows() *fsm.NodeAllows {

@@ -32,7 +32,7 @@ func TestTrustGivesProcessesNoSocketOfAnEngineThatTheNodeDoesNotUse(t *testing.T
 	}
 
 	for _, trusts := range []bool{false, true} {
-		c := config.Config{TrustDeployers: trusts, Docker: config.Docker{Socket: "docker.sock"}}
+		c := config.Config{TrustDeployers: trusts, InstanceAddress: "10.0.0.1", Docker: config.Docker{Socket: "docker.sock"}}
 		if c.ExposesDockerSocket() != trusts {
 			t.Errorf("with trust %v, the socket counts as exposed: %v", trusts, !trusts)
 		}
@@ -44,9 +44,14 @@ func TestTrustGivesProcessesNoSocketOfAnEngineThatTheNodeDoesNotUse(t *testing.T
 
 func TestOnlyTrustGivesAShell(t *testing.T) {
 	for _, trusts := range []bool{false, true} {
-		c := config.Config{TrustDeployers: trusts, AllowArtifacts: true, Docker: config.Docker{Socket: t.TempDir() + "/none.sock"}}
+		c := config.Config{TrustDeployers: trusts, AllowArtifacts: true, InstanceAddress: "10.0.0.1", Docker: config.Docker{Socket: t.TempDir() + "/none.sock"}}
 		if c.TrustsProcesses() != trusts {
 			t.Errorf("with trust %v, a console gets a shell: %v", trusts, !trusts)
+		}
+
+		c.InstanceAddress = "203.0.113.1"
+		if c.TrustsProcesses() {
+			t.Error("a console gets a shell on a node that starts no instances")
 		}
 	}
 }

@@ -48,7 +48,7 @@ type Config struct {
 	// files, or of directories when they end in "/". Whoever can write to
 	// them decides what runs.
 	Allow []string
-	// TrustsDeployers says that deployers may run any code here, so a console may start a shell that Allow lacks.
+	// TrustsDeployers says that deployers may run any code here, so a console may start programs that Allow lacks.
 	TrustsDeployers bool
 
 	// Private lists directories of which an instance may read its own part only.

@@ -53,7 +53,11 @@ func (d *Driver) ExecConsole(ctx context.Context, id string, e driver.ConsoleExe
 		return nil, err
 	}
 	argv := r.expand(e.Argv)
-	name, file, err := d.findCommand(r.Artifact, argv[0], env, d.shellsFor(u, e))
+	name, file, err := d.findCommand(r.Artifact, argv[0], env)
+	if fsm.KindOf(err) == fsm.Forbidden && d.trustsConsole(u, e.InCopy, argv[0]) {
+		argv = throughEnv(argv)
+		name, file, err = envProgram, envProgram, nil
+	}
 	if err == nil {
 		err = u.checkReadable(argv[0], file)
 	}
@@ -189,29 +193,39 @@ func (d *Driver) consoleEnvironment(ctx context.Context, i *instance, e driver.C
 	return spec.Expanded(env)
 }
 
-// shellsFor returns the shells that a console may start besides the allowed programs. It returns them only where a
+// trustsConsole reports whether a console may start a command that the allow-list lacks. It may only where a
 // deployer could get the same rights by deploying a script.
-func (d *Driver) shellsFor(u user, e driver.ConsoleExec) allowList {
-	canDeployHere := d.cfg.TrustsDeployers && d.refusal == nil && !e.InCopy
-	if !canDeployHere || u != d.cfg.user() { // an adopted instance may have more rights than a new one
-		return nil
+func (d *Driver) trustsConsole(u user, inCopy bool, command string) bool {
+	canDeployHere := d.cfg.TrustsDeployers && d.refusal == nil && !inCopy
+	hasSameRights := u == d.cfg.user()             // an adopted instance may have more than a new one
+	isAssignment := strings.Contains(command, "=") // envProgram would run the next argument instead
+	return canDeployHere && hasSameRights && !isAssignment
+}
+
+// envProgram finds a trusted console's command with the instance's user and sandbox. A search by the node would reveal which hidden files exist.
+const envProgram = "/usr/bin/env"
+
+// throughEnv returns the arguments with which [envProgram] runs a command.
+func throughEnv(argv []string) []string {
+	command := argv[0]
+	if command == "sh" {
+		command = "/bin/sh" // a template's PATH may lack it
 	}
-	return allowList{"/bin/sh", "/bin/bash"}
+	return append([]string{envProgram, "--", command}, argv[1:]...)
 }
 
 // findCommand is resolve, and also finds a bare name: in the artifact, on the instance's PATH, or on the allow-list.
-// Whatever it finds outside the artifact must be allowed, or one of shells. name is the program's argv[0], by which it finds its other files.
-func (d *Driver) findCommand(artifact, command string, env []string, shells allowList) (name, file string, err error) {
+// Whatever it finds outside the artifact must be allowed. name is the program's argv[0], by which it finds its other files.
+func (d *Driver) findCommand(artifact, command string, env []string) (name, file string, err error) {
 	file, err = d.resolve(artifact, command)
 	if err == nil {
 		return command, file, nil
 	}
-
 	if strings.Contains(command, "/") {
-		if fsm.KindOf(err) != fsm.Forbidden {
-			return "", "", err
+		if fsm.KindOf(err) == fsm.Forbidden {
+			err = errCommandNotAllowed(command)
 		}
-		return findShell(command, command, shells)
+		return "", "", err
 	}
 
 	for _, dir := range d.searchPath(env) {
@@ -220,22 +234,7 @@ func (d *Driver) findCommand(artifact, command string, env []string, shells allo
 			return name, file, nil
 		}
 	}
-	return findShell(command, "/bin/"+command, shells)
-}
-
-// findShell is the last step of findCommand. It accepts a command whose path leads to one of shells.
-func findShell(command, path string, shells allowList) (name, file string, err error) {
-	file, err = shells.resolve(path)
-	if fsm.KindOf(err) != fsm.Forbidden {
-		return path, file, err
-	}
-
-	hint := "start the nodes with --allow and the absolute path of the program"
-	if len(shells) > 0 {
-		hint = "run it in a shell, as in: paceline exec GROUP -- sh -c 'COMMAND'; or " + hint
-	}
-	return "", "", fsm.Errorf(fsm.Forbidden, "command", command, "is neither in the instance's artifact nor among this node's allowed executables").
-		WithHint("%s", hint)
+	return "", "", errCommandNotAllowed(command)
 }
 
 // searchPath lists the directories of an environment's PATH, and then those of the allow-list.
@@ -249,6 +248,11 @@ func (d *Driver) searchPath(env []string) (dirs []string) {
 		dirs = append(dirs, filepath.Dir(entry))
 	}
 	return dirs
+}
+
+func errCommandNotAllowed(command string) error {
+	return fsm.Errorf(fsm.Forbidden, "command", command, "is neither in the instance's artifact nor among this node's allowed executables").
+		WithHint("start the nodes with --allow and the absolute path of the program")
 }
 
 // openOwnConsole makes the session of an instance that is about to start, if its spec has a console.

@@ -15,32 +15,76 @@ import (
 
 func trustDeployers(c *process.Config) { c.TrustsDeployers = true }
 
-func TestTrustGivesAConsoleAShell(t *testing.T) {
+// outputOf waits for a session, and returns its standard output and its exit code.
+func outputOf(t *testing.T, s driver.Session) (string, int) {
+	t.Helper()
+	t.Cleanup(s.Close)
+
+	var out strings.Builder
+	exit, err := s.Wait(&out, io.Discard)
+	must(t, err)
+	return out.String(), exit.Code
+}
+
+func TestTrustGivesAConsoleAnyProgram(t *testing.T) {
 	n := open(t, trustDeployers)
 	n.serve(t, "host")
+	withoutPath := sample("bare", "serve")
+	withoutPath.Environment = map[string]string{"PATH": "/nowhere"}
+	n.run(t, withoutPath)
 
-	for _, shell := range []string{"sh", "/bin/sh"} {
-		s, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: []string{shell, "-c", `echo "$PACELINE_INSTANCE" | cat`}})
+	const script = `echo "$PACELINE_INSTANCE"`
+	for _, c := range []struct {
+		id   string
+		argv []string
+		out  string
+		code int
+	}{
+		{"host", []string{"/bin/sh", "-c", script}, "host\n", 0},
+		{"bare", []string{"sh", "-c", script}, "bare\n", 0},
+		{"host", []string{"printenv", "PACELINE_INSTANCE"}, "host\n", 0},
+		{"host", []string{"echo", "$HOME;", "*"}, "$HOME; *\n", 0},
+		{"host", []string{"/no/such/file"}, "", 127},
+		{"host", []string{"-i", "echo", "an option"}, "", 127},
+	} {
+		s, err := n.ExecConsole(t.Context(), c.id, driver.ConsoleExec{Argv: c.argv})
 		must(t, err)
-		t.Cleanup(s.Close)
-
-		var out strings.Builder
-		if _, err := s.Wait(&out, io.Discard); err != nil || out.String() != "host\n" {
-			t.Errorf("%s: %q, %v", shell, &out, err)
+		if out, code := outputOf(t, s); out != c.out || code != c.code {
+			t.Errorf("%q prints %q, and exits with %d", c.argv, out, code)
 		}
 	}
 }
 
-func TestTrustAllowsNothingButAConsolesShell(t *testing.T) {
+func TestTrustGivesAnInteractiveRunAShell(t *testing.T) {
+	interactive := func(id, copyOf string) driver.Spec {
+		s := shellSpec(id, `echo "$GREETING"`)
+		s.Console, s.CopyOf = &driver.Console{}, copyOf
+		return s
+	}
+
+	if _, err := open(t).Start(t.Context(), interactive("untrusted", "")); fsm.KindOf(err) != fsm.Forbidden {
+		t.Errorf("without trust: %v", err)
+	}
+	n := open(t, trustDeployers)
+	if _, err := n.Start(t.Context(), interactive("copy", "web")); fsm.KindOf(err) != fsm.Forbidden {
+		t.Errorf("in a copy: %v", err)
+	}
+
+	n.run(t, interactive("run", ""))
+	s, err := n.AttachConsole("run")
+	must(t, err)
+	if out, _ := outputOf(t, s); out != "hello\n" {
+		t.Errorf("the run prints %q", out)
+	}
+}
+
+func TestTrustAllowsNothingButAConsolesProgram(t *testing.T) {
 	n := open(t, trustDeployers)
 	n.serve(t, "host")
 
-	for _, command := range []string{"cat", "/bin/cat", "/no/such/file", "../bin/sh", "/bin/../bin/sh", ".."} {
-		if _, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: []string{command}}); fsm.KindOf(err) != fsm.Forbidden {
-			t.Errorf("%s: %v", command, err)
-		}
+	if _, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: []string{"A=b", "true"}}); fsm.KindOf(err) != fsm.Forbidden {
+		t.Errorf("an assignment: %v", err)
 	}
-
 	if _, err := n.Start(t.Context(), shellSpec("other", "true")); fsm.KindOf(err) != fsm.Forbidden {
 		t.Errorf("a template's shell: %v", err)
 	}
@@ -69,7 +113,7 @@ func TestNoShellWhereADeployGivesLess(t *testing.T) {
 			c.restart(&n.cfg)
 			n.reopen(t)
 
-			for _, shell := range []string{"sh", "/bin/sh", "bash"} {
+			for _, shell := range []string{"sh", "/bin/sh", "ls"} {
 				_, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: []string{shell}, InCopy: c.inCopy})
 				if fsm.KindOf(err) != fsm.Forbidden {
 					t.Errorf("%s: %v", shell, err)

@@ -137,10 +137,16 @@ func (d *Driver) command(s driver.Spec) (file string, argv []string, err error) 
 		argv = append([]string{self}, d.cfg.SelfArgs...)
 		return ownBinary, append(argv, s.Args...), d.cfg.user().checkReadable(s.Command, ownBinary)
 	}
-	if file, err = d.resolve(s.ArtifactDir, s.Command); err != nil {
+
+	argv = append([]string{s.Command}, s.Args...)
+	file, err = d.resolve(s.ArtifactDir, s.Command)
+	if fsm.KindOf(err) == fsm.Forbidden && s.Console != nil && d.trustsConsole(d.cfg.user(), s.CopyOf != "", s.Command) {
+		return envProgram, throughEnv(argv), nil
+	}
+	if err != nil {
 		return "", nil, err
 	}
-	return file, append([]string{s.Command}, s.Args...), d.cfg.user().checkReadable(s.Command, file)
+	return file, argv, d.cfg.user().checkReadable(s.Command, file)
 }
 
 // ownBinary leads every process to the executable that it runs, and one that
