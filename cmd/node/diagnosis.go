@@ -91,7 +91,7 @@ func (d *diagnostics) ownReport() diagnosis.Report {
 	r := diagnosis.Report{
 		Samples: d.samples(), Conditions: d.view.conditions(), Clock: d.wallClock(), Links: d.brokenLinks(), Instability: d.instability.Counts(d.cluster.Now()),
 		Clients: map[string]witness.Seen{}, Owners: map[string]silence.Seen{}, // nil would mean that the node cannot tell
-		LacksJoin: len(d.view.cfg.Join) == 0, HasUnit: config.IsStartedByUnit(),
+		LacksJoin: d.view.cfg.FoundsClusterIfEmpty(d.cluster.Addrs()), HasUnit: config.IsStartedByUnit(),
 	}
 	d.components.fill(&r, func(c component) func(*diagnosis.Report) { return c.report })
 	return r

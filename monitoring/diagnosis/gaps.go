@@ -37,7 +37,7 @@ func backupGap(in *Input) []client.StatusGap {
 		return nil
 	}
 
-	data := slices.Concat(storedKeys(in), volumesSavedByHand(in))
+	data := slices.Concat(storedKeys(in), storedVolumes(in))
 	if len(data) == 0 {
 		return nil
 	}
@@ -70,11 +70,12 @@ func storedKeys(in *Input) (names []string) {
 	return names
 }
 
-// volumesSavedByHand names the protected volumes of a cluster without a schedule. The warning volume_unprotected names the others.
-func volumesSavedByHand(in *Input) (names []string) {
+// storedVolumes names the volumes that may have data, and are not excluded from backups.
+func storedVolumes(in *Input) (names []string) {
 	for _, vs := range in.State.VolumeSets.All() {
 		for _, v := range vs.Attached() {
-			if protection.Of(in.State, vs, v, in.Now).State == client.BackupSaved {
+			state := protection.Of(in.State, vs, v, in.Now).State
+			if state != "" && state != client.BackupExcluded {
 				names = append(names, "volume "+vs.Title(v.Name))
 			}
 		}
@@ -94,7 +95,7 @@ func notifierGap(in *Input) []client.StatusGap {
 	}}
 }
 
-// joinGap reports the first member that is known to lack --join, so that users restart one node at a time.
+// joinGap reports the first member that is known to lack a join address, so that users restart one node at a time.
 func joinGap(in *Input) []client.StatusGap {
 	for _, m := range in.Cluster.Members {
 		r := in.Reports[m.Name]
@@ -113,7 +114,7 @@ func joinGap(in *Input) []client.StatusGap {
 			command = fmt.Sprintf(`printf '\nPACELINE_JOIN=%s\n' >> /etc/paceline/paceline.env`, join) + "\nsystemctl restart paceline"
 		}
 
-		message := fmt.Sprintf("node %s has no join address, so it would found a second cluster if it lost its data; %s", m.Name, remedy)
+		message := fmt.Sprintf("node %s has no other node as a join address, so it would found a second cluster if it lost its data; %s", m.Name, remedy)
 		return []client.StatusGap{{Code: client.GapNoJoinAddress, Message: message, Command: command}}
 	}
 	return nil

@@ -82,7 +82,8 @@ func TestGaps(t *testing.T) {
 		"an empty keyspace": {[]gapStep{withNotifier, withKeys(fsm.Keyspace{}, 0)}, nil, ""},
 		"keys in memory":    {[]gapStep{withNotifier, withKeys(fsm.Keyspace{InMemory: true}, 1)}, nil, ""},
 
-		"a volume with a warning":         {[]gapStep{withNotifier, withVolume, func(c *cluster) { c.expect("volume_unprotected db") }}, nil, ""},
+		"a volume with a warning":         {[]gapStep{withNotifier, withVolume, func(c *cluster) { c.expect("volume_unprotected db") }}, []string{"no_backup"}, "volume db/data"},
+		"a volume that has no data yet":   {[]gapStep{withNotifier, func(c *cluster) { c.VolumeGroup("db") }}, nil, ""},
 		"a volume that was saved by hand": {[]gapStep{withNotifier, withVolume, (*cluster).confirmBackup}, []string{"no_backup"}, "volume db/data"},
 
 		"no join in the unit": {[]gapStep{withNotifier, withoutJoin("n1", true)}, []string{"no_join_address"},

@@ -67,7 +67,7 @@ type Report struct {
 	Losses []Loss `json:"losses,omitempty"`
 	// LostKeys has, by keyspace, the losses that the node's copies show, until an admin acknowledges them.
 	LostKeys map[string]aside.LostKeys `json:"lostKeys,omitempty"`
-	// LacksJoin says that the node was started without --join, and HasUnit that Paceline's systemd unit has started it.
+	// LacksJoin says that the node would found a cluster if it lost its data, and HasUnit that Paceline's systemd unit has started it.
 	LacksJoin bool `json:"lacksJoin,omitempty"`
 	HasUnit   bool `json:"hasUnit,omitempty"`
 }

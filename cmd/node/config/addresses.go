@@ -87,3 +87,13 @@ func (c *Config) Reachable(addr string) string {
 
 // IsLoopback reports whether only this machine reaches an address.
 func IsLoopback(addr string) bool { return nodeaddr.IsLoopback(addr) }
+
+// FoundsClusterIfEmpty reports whether the node would found a cluster if it lost its data. peer and gossip are its advertised addresses.
+// A node that joins only itself, as the first one of `paceline cluster create` does, needs a key file to start without data.
+func (c *Config) FoundsClusterIfEmpty(peer, gossip string) bool {
+	isOther := func(addr string) bool {
+		return !slices.Contains([]string{peer, gossip, c.PeerAddr, c.GossipAddr}, addr)
+	}
+	canFoundAlone := c.ClusterKeyFile != "" && c.BootstrapExpect <= 1
+	return len(c.Join) == 0 || (canFoundAlone && !slices.ContainsFunc(c.Join, isOther))
+}
