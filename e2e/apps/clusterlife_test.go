@@ -211,7 +211,11 @@ func (c *rentedCluster) replaceLive(t *testing.T) {
 
 	underLoad(t, c.visitors(), siteRequests, func() { c.desk.types(t, "paceline cluster remove --cluster production "+leaving.Name) })
 	c.desk.wantCluster(t, "production", c.nodes)
-	leaving.run(t, `test -d /var/lib/paceline/raft; test -z "$(docker ps --quiet; pgrep --uid paceline; pgrep --exact paceline; wg show)"`)
+	left := leaving.run(t, `test -d /var/lib/paceline/raft || echo 'no data'
+		docker ps --format '{{.Names}}'; wg show interfaces; pgrep -a --uid paceline || true; pgrep -a --exact paceline || true`)
+	if left != "" {
+		t.Errorf("%s should keep its data and run nothing, but has:\n%s", leaving.Name, left)
+	}
 	must(t, leaving.PowerOff(c.ctx))
 }
 

@@ -145,9 +145,12 @@ func (c *rentedCluster) readLogs(t *testing.T) {
 	if _, err := visit(c.ctx, c.visitors()[0], "DELETE https://shop.example.com/not-implemented"); err == nil {
 		t.Fatal("the shop accepts a DELETE")
 	}
+	const failedRequest = "DELETE shop.example.com/not-implemented 501"
+	c.desk.await(t, "paceline logs --cluster production shop-web --access --path /not-implemented | grep -F '%s'", failedRequest)
+
 	out := c.follow(t, section)
 	wantText(t, out, `"GET / HTTP/1.1" 200`)
-	wantText(t, out, "DELETE")
+	wantText(t, out, failedRequest)
 
 	c.desk.run(t, "cat >follow <<'END'\n%s\nEND\nsystemd-run --unit follow -p User=root bash -e ~/follow", inShop(c.page.next(t, section)))
 	c.desk.await(t, "test -s shop-web.jsonl")
