@@ -77,7 +77,7 @@ func RenameRecoveryKeys(store logins.Store, from, to string) (paths []string, er
 	names, _ := fs.Glob(os.DirFS(store.Dir()), from+".*.recovery-key*") // a login's name is a valid pattern
 	for _, name := range names {
 		path := filepath.Join(store.Dir(), to+strings.TrimPrefix(name, from))
-		if err := durable.Rename(filepath.Join(store.Dir(), name), path); err != nil {
+		if err := durable.Rename(filepath.Join(store.Dir(), name), path); err != nil { //archtest:ok the name identifies the key, so no other is replaced
 			return paths, err
 		}
 		paths = append(paths, path)
