@@ -90,7 +90,7 @@ func notifierGap(in *Input) []client.StatusGap {
 
 	return []client.StatusGap{{
 		Code:    client.GapNoNotifier,
-		Message: "nobody is notified of problems; store the URL of a Slack or Mattermost webhook, and create a notifier (for other receivers, see: paceline docs notifications)",
+		Message: "nobody is notified of problems; store the URL of a Slack or Mattermost webhook, and create a notifier; for other receivers, see: paceline docs notifications",
 		Command: "paceline secret set ops-hook\npaceline notifier create ops --url-secret ops-hook --format slack",
 	}}
 }
