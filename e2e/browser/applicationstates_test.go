@@ -76,7 +76,15 @@ func TestHostsAndCertificates(t *testing.T) {
 	  await visit('/ui/groups/web/settings', '[aria-label=Certificates]')
 	  await see('[aria-label=Certificates]', /valid for .*; not served by n3 .* 2099-03-01 2099-02-01 .*expired – – from secret wildcard/)
 	  await seeAsText('[aria-label=Certificates]')
-	  same([...document.querySelectorAll('.group-access a')].map(a => a.protocol + a.hostname + a.pathname), ['https:shop.example/de', 'http:shop.example/de'])`)
+	  same([...document.querySelectorAll('.group-access a')].map(a => a.protocol + a.hostname + a.pathname), ['https:shop.example/de', 'http:shop.example/de'])
+
+	  const portOf = (listener, https) => {
+	    state.nodes = state.nodes.map(n => ({ ...n, https: listener }))
+	    state.groups.find(g => g.name === 'web').service = { ...service, https }
+	    draw()
+	    return $('.group-access a').port
+	  }
+	  same([portOf('10.0.0.1:7743', {}), portOf('127.0.0.1:7743', {}), portOf('10.0.0.1:7743', { secret: 'tls' })], ['', '7743', '7743'])`)
 	sweep(t, ctx, []sight{{}})
 }
 

@@ -58,7 +58,13 @@ func (c Cluster) secure(s *fsm.Service, hosts []string) string {
 		return ""
 	}
 
-	_, port := c.listener(func(n fsm.Node) string { return n.HTTPS })
+	address, port := c.listener(func(n fsm.Node) string { return n.HTTPS })
+
+	// A CA validates at the default ports, so a balancer or NAT maps them to the listeners.
+	isMapped := port != "" && s.CertificateSecret() == "" && !net.ParseIP(address).IsLoopback()
+	if isMapped {
+		port = "443"
+	}
 	return format("https", hosts[k], port, s)
 }
 

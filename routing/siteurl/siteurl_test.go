@@ -13,6 +13,9 @@ func TestAURLLeadsToTheService(t *testing.T) {
 	}
 	down, draining, ready := node("10.0.0.1", fsm.NodeStateDown), node("10.0.0.2", fsm.NodeStateDraining), node("10.0.0.3", fsm.NodeStateReady)
 	port80, https := []fsm.Listener{{}, {Port: 80}}, &fsm.HTTPS{}
+	fromCA := &fsm.Service{Hosts: []string{"a.test"}, HTTPS: https}
+	fromSecret := &fsm.Service{Hosts: []string{"a.test"}, HTTPS: &fsm.HTTPS{Secret: "tls"}}
+	secureAt := func(address string) []fsm.Node { return []fsm.Node{{HTTPS: address, State: fsm.NodeStateReady}} }
 
 	for name, c := range map[string]struct {
 		service *fsm.Service
@@ -30,6 +33,9 @@ func TestAURLLeadsToTheService(t *testing.T) {
 		"a host":             {service: &fsm.Service{Listeners: []fsm.Listener{{Port: 8080}}, Hosts: []string{"*.a.test", "a.test"}}, want: "http://a.test:8080/"},
 		"the canonical host": {service: &fsm.Service{Hosts: []string{"a.test", "b.test"}, CanonicalHost: "b.test"}, want: "http://b.test:7780/"},
 		"HTTPS":              {service: &fsm.Service{Hosts: []string{"new.test", "a.test"}, HTTPS: https}, want: "https://a.test/"},
+		"mapped for a CA":    {service: fromCA, nodes: secureAt("10.0.0.1:7743"), want: "https://a.test/"},
+		"a CA on loopback":   {service: fromCA, nodes: secureAt("127.0.0.1:7743"), want: "https://a.test:7743/"},
+		"an own certificate": {service: fromSecret, nodes: secureAt("10.0.0.1:7743"), want: "https://a.test:7743/"},
 		"no certificate":     {service: &fsm.Service{Hosts: []string{"new.test"}, HTTPS: https}},
 		"no HTTPS listener":  {service: &fsm.Service{Hosts: []string{"a.test"}, HTTPS: https}, nodes: []fsm.Node{down}},
 		"all nodes drained":  {service: &fsm.Service{}, nodes: []fsm.Node{down, draining}, want: "http://10.0.0.2:7780/"},

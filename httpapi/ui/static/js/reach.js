@@ -8,7 +8,7 @@ import { state } from './store.js'
  * @typedef {{ host: string, note: string }} Reach
  */
 
-const LOOPBACK = /^(127\.[\d.]+|localhost|\[::1\])(:\d+)?$/
+export const LOOPBACK = /^(127\.[\d.]+|localhost|\[::1\])(:\d+)?$/
 const PRIVATE = /^((10|192\.168|172\.(1[6-9]|2\d|3[01])|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.[\d.]+|\[f[cd].*)$/
 
 /** Splits HOST:PORT. */

@@ -1,6 +1,6 @@
 // A group's HTTPS hosts, each with the state of its certificate.
 import { h } from '../dom.js'
-import { splitAddress } from '../reach.js'
+import { LOOPBACK, splitAddress } from '../reach.js'
 import { read, state } from '../store.js'
 import { ago, count, now } from '../words.js'
 
@@ -13,7 +13,7 @@ const SHOWN = 5 // hosts above the fold
 
 /**
  * Lists the hosts, those that need attention first; false for a group without HTTPS.
- * @param {{ name: string, service?: { hosts?: string[], pathPrefix?: string, https?: object } }} g
+ * @param {{ name: string, service?: { hosts?: string[], pathPrefix?: string, https?: { secret?: string } } }} g
  */
 export function httpsHosts({ name, service }) {
   if (!service?.https) return false
@@ -21,8 +21,9 @@ export function httpsHosts({ name, service }) {
   /** @type {Certificate[]} */
   const certificates = certificatesOf(name).value?.items ?? []
   const hosts = (service.hosts ?? []).map(host => ({ host, ...verdictOf(certificates.find(c => c.host === host)) }))
+  const port = portSuffix(service.https)
   const items = [...hosts.filter(x => x.style !== 'state'), ...hosts.filter(x => x.style === 'state')]
-    .map(({ host, text, style }) => h('li', { key: host }, hostLink(host, service.pathPrefix ?? ''), ' ', h('span', { class: style }, text)))
+    .map(({ host, text, style }) => h('li', { key: host }, hostLink(host, port, service.pathPrefix ?? ''), ' ', h('span', { class: style }, text)))
 
   return hostList(items)
 }
@@ -48,19 +49,24 @@ export function hostList(items) {
 /**
  * A wildcard is no address, so it is no link.
  * @param {string} host
+ * @param {string} port
  * @param {string} path
  */
-function hostLink(host, path) {
+function hostLink(host, port, path) {
   if (host.startsWith('*')) return host + path
-  return h('a', { href: `https://${host}${portSuffix()}${path}`, target: '_blank', rel: 'noopener noreferrer' }, host + path)
+  return h('a', { href: `https://${host}${port}${path}`, target: '_blank', rel: 'noopener noreferrer' }, host + path)
 }
 
-/** The port of a link, as in routing/siteurl. */
-function portSuffix() {
+/**
+ * The port of a link, as in routing/siteurl.
+ * @param {{ secret?: string }} https
+ */
+function portSuffix({ secret }) {
   /** @type {{ https?: string }[]} */
   const nodes = state.nodes
-  const port = splitAddress(nodes.find(n => n.https)?.https).port || 443
-  return port === 443 ? '' : ':' + port
+  const { host, port } = splitAddress(nodes.find(n => n.https)?.https)
+  const isMapped = !secret && !LOOPBACK.test(host)
+  return !port || port === 443 || isMapped ? '' : ':' + port
 }
 
 /**
