@@ -69,6 +69,8 @@ func TestOverviewDescribesServices(t *testing.T) {
 	  link.machines = [{ node: 'n1', address: '203.0.113.1' }, { node: 'n2', address: '2001:db8::2' }]
 	  same([show({}, 'http://10.0.0.1/'), show({}, 'http://10.0.0.1:7780/'), show({}, 'http://a.test:7780/')],
 	    ['http://203.0.113.1', 'http://10.0.0.1:7780 in the nodes’ private network', 'http://a.test:7780 if the firewall opens that port'])
+	  state.nodes = state.nodes.map(n => n.name === 'n3' ? { ...n, traffic: '10.0.0.3:80' } : n)
+	  same(show({}, 'https://a.test/'), 'https://a.test')
 	  state.nodes = state.nodes.map(n => n.name === 'n1' ? { ...n, state: 'down' } : n)
 	  same(show({}, 'http://10.0.0.2:8080/'), 'http://[2001:db8::2]:8080')
 

@@ -43,7 +43,7 @@ function urlLink(reported) {
   const [, scheme, name, port = '', path] = reported.match(/^(https?:\/\/)(\[.*?\]|[^:/]+)(:\d+)?(\/.*)$/) ?? []
   if (!scheme) return reported
 
-  const { host, note } = reach(name, Number(port.slice(1)) || 80)
+  const { host, note } = reach(name, Number(port.slice(1)) || (scheme === 'https://' ? 443 : 80))
   const origin = scheme + host + port
   return [
     h('a', { href: origin + path, target: '_blank', rel: 'noopener noreferrer' }, origin + (path === '/' ? '' : path)),
