@@ -30,9 +30,11 @@ func stampOf(env *command.Env, overlay string) (overlayStamp, error) {
 	return overlayStamp(fmt.Sprintf("%s@%.4x", filepath.Base(overlay), sha256.Sum256([]byte(words)))), nil
 }
 
-// addTo adds the stamp to the fields of a resource, if that is a group.
+// addTo adds the stamp to the fields of a resource, if that is a group. It leaves labels of a wrong type for the cluster to refuse.
 func (s overlayStamp) addTo(kind string, fields map[string]any) {
-	if s != "" && kind == fsm.KindGroup {
+	_, isObject := fields["labels"].(map[string]any)
+	hasValidLabels := isObject || fields["labels"] == nil
+	if s != "" && kind == fsm.KindGroup && hasValidLabels {
 		client.MergePatch(fields, map[string]any{"labels": map[string]any{overlayLabel: string(s)}})
 	}
 }
