@@ -48,7 +48,7 @@ var (
 		"Tasks and results that keep failing at this node, or wait for a version that handles tasks, up to 1,000 of each kind.", []string{"group", "kind"}, nil)
 	tasksGaveUp = prometheus.NewDesc("paceline_tasks_gave_up_total", "Tasks whose last attempt has failed at this node.", []string{"group"}, nil)
 	tasksDelay  = prometheus.NewDesc("paceline_tasks_delay_seconds",
-		"For how long the oldest task or result has been due that this node has not sent yet, leaving out the retries of tasks.", []string{"group", "kind"}, nil)
+		"For how long the oldest task or result has been due that this node has not sent yet, leaving out the retries of tasks that are queued for a slot.", []string{"group", "kind"}, nil)
 )
 
 // parkableKinds leaves out tasks, which end with their last attempt.
