@@ -165,8 +165,8 @@ func addVerbs(env *command.Env, root *cobra.Command, args []string) {
 func newRoot(env *command.Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "paceline",
-		Short: "Keep groups of instances running and scaled on a fleet of machines",
-		Long: "Paceline keeps groups of instances running and scaled on a fleet of machines.\n\n" +
+		Short: "Run your services on your own servers, with HTTPS, scaling and failover",
+		Long: "Paceline runs your services on your own servers, with HTTPS, scaling and failover.\n\n" +
 			"Any node can serve a command. List several with --endpoint or PACELINE_ENDPOINTS to fail over\nautomatically when one is down.\n\n" + exit.Help,
 		Example:           rootExample,
 		SilenceErrors:     true,
