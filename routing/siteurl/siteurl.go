@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 )
 
 // Cluster is what a URL depends on, besides its service.
@@ -45,6 +46,19 @@ func (c Cluster) Of(s *fsm.Service) string {
 		return ""
 	}
 	return format("http", host, port, s)
+}
+
+// KeyLocation describes where each request to a service needs its shard key. It returns "" if the service's URL is enough.
+func KeyLocation(s *fsm.Service) string {
+	if s.RouteByShard == nil || s.RouteByShard.Key == "" {
+		return ""
+	}
+
+	source := routekey.NewShardSource(s.RouteByShard.Key)
+	if source.IsHost() {
+		return ""
+	}
+	return source.String()
 }
 
 // HasOwnPort reports whether a service has an HTTP listener other than the shared one.

@@ -50,3 +50,16 @@ func TestAURLLeadsToTheService(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyLocation(t *testing.T) {
+	for key, want := range map[string]string{
+		"":              "",
+		"header:host":   "",
+		"path:2":        "segment 2 of the path",
+		"header:Tenant": "the header Tenant",
+	} {
+		if got := siteurl.KeyLocation(&fsm.Service{RouteByShard: &fsm.ShardRoute{Key: key}}); got != want {
+			t.Errorf("key %q: got %q, want %q", key, got, want)
+		}
+	}
+}

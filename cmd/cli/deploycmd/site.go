@@ -157,10 +157,14 @@ func (g *folderGroup) printURL(ctx context.Context, env *command.Env) error {
 		cluster.OuterAddress = firstAddressUp(env.OuterMachines(ctx), cluster.Nodes)
 	}
 
-	if url := cluster.Of(s); url != "" {
-		return g.out.Say("%s is at %s", g.name, url)
+	url, keyLocation := cluster.Of(s), siteurl.KeyLocation(s)
+	switch {
+	case url == "":
+		return nil
+	case keyLocation != "":
+		return g.out.Say("%s is at %s (each request needs its key in %s)", g.name, url, keyLocation)
 	}
-	return nil
+	return g.out.Say("%s is at %s", g.name, url)
 }
 
 // firstAddressUp returns the address of the first machine whose node is not known to be down; "" if there is none.
