@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // stackTurns is the counter with turns. The stack with the name ours has the storage protocol.
@@ -26,6 +27,7 @@ type durableOptions struct {
 	self                 string
 	systems, sections    []string
 	listenerParts        []string
+	languages            []string
 	reps, trials, keys   int
 	posts                int
 	warm, window         time.Duration
@@ -33,7 +35,7 @@ type durableOptions struct {
 	log                  func(format string, args ...any)
 }
 
-// durableSection is one part of the comparison. Only "writes" and "listeners" have peers.
+// durableSection is one part of the comparison. Only "writes" and "listeners" have peers, and "starters" has the last release.
 type durableSection struct {
 	name    string
 	measure func(ctx context.Context, o *durableOptions, r *report) error
@@ -42,6 +44,7 @@ type durableSection struct {
 func durableSections() []durableSection {
 	return []durableSection{
 		{"writes", compareStacks},
+		{"starters", compareStarters},
 		{"owner", onBothProtocols(ownerKilled.measure)},
 		{"machine", onBothProtocols(machineKilled.measure)},
 		{"frozen", onBothProtocols(machineFrozen.measure)},
@@ -104,7 +107,7 @@ func runDurable(ctx context.Context, args []string) error {
 	}
 
 	fmt.Println()
-	if err := errors.Join(err, printStacks(os.Stdout, r)); err != nil {
+	if err := errors.Join(err, printStacks(os.Stdout, r), printAgainstRelease(os.Stdout, r)); err != nil {
 		return err
 	}
 	return r.save(o.out)
@@ -124,6 +127,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	usual := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "disk" })
 	parts := f.String("run", strings.Join(usual, ","), "which sections to run; there is also disk, which needs root, half an hour and 35 GB")
 	ofListeners := f.String("listeners", strings.Join(partNames, ","), "which parts of the section listeners to run")
+	languages := f.String("starters", strings.Join(namesOfStarters(), ","), "which starters the section starters runs")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
 	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader; the section listeners makes half as many trials")
@@ -138,6 +142,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	}
 	o.systems, o.sections = strings.Split(*systems, ","), strings.Split(*parts, ",")
 	o.listenerParts = strings.Split(*ofListeners, ",")
+	o.languages = strings.Split(*languages, ",")
 	o.paceline.profiled = o.profiles != ""
 
 	if o.reps < 1 || o.trials < 1 || o.posts < 1 || o.window <= 0 || o.warm < 0 || o.keys < leastManyKeys {
@@ -146,6 +151,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	return o, errors.Join(
 		checkChoices("-run", o.sections, names),
 		checkChoices("-listeners", o.listenerParts, partNames),
+		checkChoices("-starters", o.languages, namesOfStarters()),
 		checkChoices("-systems", o.systems, stacks))
 }
 
@@ -212,9 +218,14 @@ func printStacks(w io.Writer, r *report) error {
 	peers := []string{peer, peerRedis, peerStrictRedis}
 	ratios := "to " + strings.Join(peers, "\tto ")
 
+	rows := slices.DeleteFunc(r.rows(), hasBaseline)
+	if len(rows) == 0 {
+		return nil
+	}
+
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintf(t, "section\twhat\tunit\t%s\tturns\t%s\tstorage protocol\t%s\t\n", strings.Join(peers, "\t"), ratios, ratios)
-	for _, row := range r.rows() {
+	for _, row := range rows {
 		cells := []string{row.Section, row.Name, row.Unit}
 		for _, name := range peers {
 			cells = append(cells, figure(row.Result, name))
@@ -228,6 +239,40 @@ func printStacks(w io.Writer, r *report) error {
 		_, _ = fmt.Fprintln(t, strings.Join(cells, "\t")+"\t")
 	}
 	return t.Flush()
+}
+
+func hasBaseline(row Row) bool { return len(row.Values[baseline]) > 0 }
+
+// printAgainstRelease writes the table of the rows that the last release has too, and the notes.
+func printAgainstRelease(w io.Writer, r *report) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	if slices.ContainsFunc(r.rows(), hasBaseline) {
+		_, _ = fmt.Fprintf(t, "\nsection\twhat\tunit\t%s\tturns\tratio (95%%)\t\n", release.Latest().Version)
+	}
+	for _, row := range r.rows() {
+		if !hasBaseline(row) {
+			continue
+		}
+		cells := []string{row.Section, row.Name, row.Unit, figure(row.Result, baseline), figure(row.Result, stackTurns), ratioToBaseline(row, stackTurns)}
+		_, _ = fmt.Fprintln(t, strings.Join(cells, "\t")+"\t")
+	}
+
+	for _, note := range r.notes {
+		_, _ = fmt.Fprintln(t, "note:", note)
+	}
+	return t.Flush()
+}
+
+// ratioToBaseline compares each pass of a stack with the baseline's pass of the same repetition.
+func ratioToBaseline(row Row, name string) string {
+	values, bases := row.Values[name], row.Values[baseline]
+	count := min(len(values), len(bases)) // they differ if the run has failed
+	if count < minPairs {
+		return ratioIn(row, name, baseline)
+	}
+
+	ratio, low, high := ratioOfPairs(values[:count], bases[:count])
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", ratio, low, high)
 }
 
 func ratioIn(row Row, name, to string) string {

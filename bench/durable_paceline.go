@@ -55,7 +55,7 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 		return nil, err
 	}
 
-	c := &counterCluster{cluster: running, stack: stack{name: ours, procs: running.nodes}}
+	c := newCounterCluster(ours, running)
 	store := storeKeyspace
 	switch {
 	case system.hasListeners:
@@ -70,13 +70,6 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 		store = storeDurable
 	}
 
-	c.stop = func() {
-		for _, p := range running.nodes {
-			_ = p.Kill() // a graceful shutdown would wait for moves
-		}
-		running.stop()
-	}
-	c.connect(running.nodes[0].traffic, running.nodes[1].traffic, running.nodes[2].traffic)
 	c.useTLS(system.certs)
 
 	if err == nil {
@@ -87,6 +80,19 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 		return nil, fmt.Errorf("start the counters: %w\n%s", err, running.nodes[0].lastLog())
 	}
 	return c, nil
+}
+
+// newCounterCluster connects to the proxies of nodes that have no service yet.
+func newCounterCluster(name string, running *cluster) *counterCluster {
+	c := &counterCluster{cluster: running, stack: stack{name: name, procs: running.nodes}}
+	c.stop = func() {
+		for _, p := range running.nodes {
+			_ = p.Kill() // a graceful shutdown would wait for moves
+		}
+		running.stop()
+	}
+	c.connect(running.nodes[0].traffic, running.nodes[1].traffic, running.nodes[2].traffic)
+	return c
 }
 
 func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
@@ -182,7 +188,7 @@ func (c *counterCluster) checkSize(ctx context.Context, size int) error {
 
 	c.instances = nil
 	for _, i := range list {
-		c.instances = append(c.instances, i.PID)
+		c.instances = append(c.instances, withChildren(i.PID)...)
 	}
 	return err
 }

@@ -27,6 +27,8 @@ type stack struct {
 	stop      func()
 	// isAtLeader reports whether the services still use the leader of etcd; nil for other stores.
 	isAtLeader func() bool
+	// isCart is true of a starter, whose count is the number of items in a cart.
+	isCart bool
 }
 
 func (s *stack) connect(addresses ...string) {
@@ -62,7 +64,12 @@ func (s *stack) add(client int, key string, headers ...headerField) error {
 }
 
 func (s *stack) count(method string, client int, key string, headers ...headerField) (int64, error) {
-	text, err := s.fronts[client%len(s.fronts)].send(method, "/counters/"+key, "", writeDeadline, headers...)
+	front := s.fronts[client%len(s.fronts)]
+	if s.isCart {
+		return countItems(front, method, key, headers...)
+	}
+
+	text, err := front.send(method, "/counters/"+key, "", writeDeadline, headers...)
 	if err != nil {
 		return 0, err
 	}
@@ -111,7 +118,7 @@ func (s *stack) awaitWrites(ctx context.Context) error {
 // cpu is the CPU time of all its processes.
 func (s *stack) cpu() (time.Duration, error) {
 	started, startedErr := cpuOf(s.procs)
-	instances, instancesErr := cpuTime(s.instances)
+	instances, instancesErr := cpuWithEndedThreads(s.instances)
 	return started + instances, errors.Join(startedErr, instancesErr)
 }
 

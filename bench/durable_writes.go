@@ -46,7 +46,7 @@ func (l counterLoad) write(s *stack, client int) error {
 
 func counterKey(n int) string { return "c" + strconv.Itoa(n) }
 
-// compareStacks runs all stacks at once, and lets them take short turns, so that all meet the same changes of the machine's speed.
+// compareStacks measures the counter on each chosen stack.
 func compareStacks(ctx context.Context, o *durableOptions, r *report) error {
 	var stacks []*stack
 	for _, name := range o.systems {
@@ -68,16 +68,33 @@ func compareStacks(ctx context.Context, o *durableOptions, r *report) error {
 	}
 
 	for _, load := range counterLoads {
-		for rep := range o.reps {
-			for turn := range stacks {
-				s := stacks[(turn+rep)%len(stacks)]
-				if err := errors.Join(ctx.Err(), s.measure(o, load, rep, r)); err != nil {
-					return fmt.Errorf("%s: %w", s.name, err)
-				}
+		if err := o.alternate(ctx, stacks, comparison{"writes", load.String(), load}, r); err != nil {
+			return err
+		}
+	}
+	return verifyStacks(stacks)
+}
+
+// comparison is a load, with the section and the name of its rows.
+type comparison struct {
+	section, name string
+	load          counterLoad
+}
+
+// alternate measures running stacks in short passes, one after the other, so that all meet the same changes of the machine's speed.
+func (o *durableOptions) alternate(ctx context.Context, stacks []*stack, c comparison, r *report) error {
+	for rep := range o.reps {
+		for turn := range stacks {
+			s := stacks[(turn+rep)%len(stacks)]
+			if err := errors.Join(ctx.Err(), s.measure(o, c, rep, r)); err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
 			}
 		}
 	}
+	return nil
+}
 
+func verifyStacks(stacks []*stack) error {
 	for _, s := range stacks {
 		if err := errors.Join(s.verify(), s.checkSetup()); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
@@ -103,13 +120,14 @@ func (s *stack) fill() error {
 	return spread(saturationConns, readKeys, func(client, i int) error { return s.add(client, counterKey(i)) })
 }
 
-// measure runs one turn. A client changes its proxy with each request, so a single one is no nearer to a hot key than many.
-func (s *stack) measure(o *durableOptions, load counterLoad, rep int, r *report) error {
+// measure runs one pass. A client changes its proxy with each request, so a single one is no nearer to a hot key than many.
+func (s *stack) measure(o *durableOptions, c comparison, rep int, r *report) error {
+	load := c.load
 	write := func(client, i int) error { return load.write(s, client+i) }
 	closedLoop(load.clients, 0, o.warm, write)
 
 	var res *loadResult
-	profile := fmt.Sprintf("%s-%s-rep%d", s.name, strings.ReplaceAll(load.String(), " ", "-"), rep+1)
+	profile := fmt.Sprintf("%s-%s-rep%d", s.name, strings.ReplaceAll(c.name, " ", "-"), rep+1)
 	used, err := s.cpuDuring(o.profiles, profile, func() error {
 		res = closedLoop(load.clients, 0, o.window, write)
 		if res.errs > 0 { // without a fault, they would distort the ratio
@@ -122,14 +140,14 @@ func (s *stack) measure(o *durableOptions, load counterLoad, rep int, r *report)
 	}
 
 	add := func(what, unit string, v float64) {
-		r.add(s.name, key{"writes", load.String() + what, unit, median}, v)
+		r.add(s.name, key{c.section, c.name + what, unit, median}, v)
 	}
 	add("", "1/s", res.perSecond())
 	add(" p50", "ms", ms(res.quantile(0.5)))
 	add(" p99", "ms", ms(res.quantile(0.99)))
 	add(" CPU a write", "µs", perRequest(used, res.ops))
 	o.log("  %s %s: %.0f/s, p50 %.2f ms, p99 %.2f ms, CPU %.0f µs a write",
-		s.name, load, res.perSecond(), ms(res.quantile(0.5)), ms(res.quantile(0.99)), perRequest(used, res.ops))
+		s.name, c.name, res.perSecond(), ms(res.quantile(0.5)), ms(res.quantile(0.99)), perRequest(used, res.ops))
 	return nil
 }
 

@@ -186,6 +186,21 @@ func cpuTime(pids []int) (time.Duration, error) {
 	return total, nil
 }
 
+// cpuWithEndedThreads is cpuTime for programs that may have a thread for each request.
+func cpuWithEndedThreads(pids []int) (total time.Duration, err error) {
+	for _, pid := range pids {
+		const schedulerClock = 2
+		clock := int32(^pid<<3 | schedulerClock) // as clock_getcpuclockid(3) makes it
+
+		var used unix.Timespec
+		if err := unix.ClockGettime(clock, &used); err != nil {
+			return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
+		}
+		total += time.Duration(used.Nano())
+	}
+	return total, nil
+}
+
 // raiseFiles lets this process and those it starts open as many files as they
 // may, and returns how many that is.
 func raiseFiles(wanted uint64) (uint64, error) {
