@@ -114,7 +114,7 @@ func awaitBody(f *fleet, path, part string) {
 	})
 }
 
-// TestCheckoutExample gives each form of the example more orders at once than gunicorn has workers, with default settings.
+// TestCheckoutExample gives each form of the example more orders at once than gunicorn has threads, with default settings.
 func TestCheckoutExample(t *testing.T) {
 	t.Parallel()
 	full(t)

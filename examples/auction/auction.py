@@ -31,6 +31,9 @@ def storage(path: str, state: Any = None) -> Any:
 
 
 class Auction(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"  # keeps each connection, and so its thread
+    disable_nagle_algorithm = True
+
     def run(self, path: str, body: bytes) -> tuple[int, Any]:
         state = storage(path)
         lot = {"bids": [], "closed": False} | state["values"]
@@ -50,6 +53,10 @@ class Auction(BaseHTTPRequestHandler):
         return 200, lot
 
     def do_POST(self) -> None:
+        if "Transfer-Encoding" in self.headers:  # an unread body would pass for the next request
+            self.send_error(411)
+            return
+
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         path = self.headers["Paceline-Shard-State"]
         if path is None:  # a health check has no key
@@ -69,9 +76,11 @@ class Auction(BaseHTTPRequestHandler):
         self.respond(status if status in (200, 409, 421) else 500, result)
 
     def respond(self, status: int, result: Any) -> None:
+        body = json.dumps(result).encode() + b"\n"
         self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(json.dumps(result).encode() + b"\n")
+        self.wfile.write(body)
 
     do_GET = do_POST
 

@@ -27,6 +27,10 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
 
 
 class Turns(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"  # keeps each connection, and so its thread
+    wbufsize = -1  # sends the head together with the body
+    disable_nagle_algorithm = True
+
     def do_GET(self) -> None:
         self.respond(200 if self.path == "/healthz" else 404)
 
@@ -54,6 +58,8 @@ class Turns(BaseHTTPRequestHandler):
 
     def respond(self, status: int, body: bytes = b"") -> None:
         self.send_response_only(status)
+        if status != 200:  # an unread body must not pass for the next request
+            self.send_header("Connection", "close")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

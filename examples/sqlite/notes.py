@@ -3,26 +3,38 @@
 
 import os
 import sqlite3
+import threading
 from http.server import BaseHTTPRequestHandler
 from socket import AF_INET, AF_INET6
-from socketserver import TCPServer
+from socketserver import ThreadingTCPServer
 
-db = sqlite3.connect(os.environ["PACELINE_VOLUMES"] + "/data/notes.db", isolation_level=None)
+lock = threading.Lock()  # of db
+db = sqlite3.connect(os.environ["PACELINE_VOLUMES"] + "/data/notes.db",
+                     isolation_level=None, check_same_thread=False)
 db.execute("PRAGMA journal_mode = WAL")
 db.execute("PRAGMA synchronous = FULL")
 db.execute("CREATE TABLE IF NOT EXISTS notes (note BLOB)")
 
 
 class Notes(BaseHTTPRequestHandler):
-    timeout = 10
+    protocol_version = "HTTP/1.1"  # keeps each connection, and so its thread
+    disable_nagle_algorithm = True
 
     def do_POST(self) -> None:
-        note = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        db.execute("INSERT INTO notes VALUES (?)", [note])
-        self.respond(201, b"")
+        length = int(self.headers.get("Content-Length", 0))
+        note = self.rfile.read(length)
+        if len(note) < length or "Transfer-Encoding" in self.headers:  # cut off, or chunked
+            return self.send_error(411)
 
-    def do_GET(self) -> None:
-        self.respond(200, b"".join(note + b"\n" for note, in db.execute("SELECT note FROM notes")))
+        with lock:
+            if self.command == "POST":
+                db.execute("INSERT INTO notes VALUES (?)", [note])
+                status, rows = 201, []
+            else:
+                status, rows = 200, db.execute("SELECT note FROM notes").fetchall()
+        self.respond(status, b"".join(row[0] + b"\n" for row in rows))
+
+    do_GET = do_POST
 
     def respond(self, status: int, body: bytes) -> None:
         self.send_response(status)
@@ -32,9 +44,10 @@ class Notes(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-class Server(TCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
     address_family = AF_INET6 if ":" in os.environ["PACELINE_ADDRESS"] else AF_INET
     allow_reuse_address = True
+    daemon_threads = True
 
 
 Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Notes).serve_forever()

@@ -7,6 +7,7 @@ import tempfile
 from http.server import SimpleHTTPRequestHandler
 from socket import AF_INET, AF_INET6
 from socketserver import ThreadingTCPServer
+from typing import Any
 
 volume = os.environ["PACELINE_VOLUMES"] + "/data"
 os.makedirs(volume + "/files", exist_ok=True)
@@ -33,6 +34,15 @@ def store(name: str, content: bytes) -> None:
 
 
 class Uploads(SimpleHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"  # keeps each connection, and so its thread
+    disable_nagle_algorithm = True
+
+    def send_head(self) -> Any:
+        """Refuses a GET or HEAD with a body, which would pass for the next request."""
+        if self.headers.get("Content-Length", "0") != "0" or "Transfer-Encoding" in self.headers:
+            return self.send_error(400, "only an upload has a body")
+        return super().send_head()
+
     def do_PUT(self) -> None:
         length = self.headers.get("Content-Length", "")
         if not re.fullmatch(r"/\w[\w.-]*", self.path) or not length.isdecimal():

@@ -61,6 +61,9 @@ func TestProgramsWithTurns(t *testing.T) {
 			url := start(t, program, "127.0.0.1")
 			t.Run("responds to no GET but its health check", func(t *testing.T) { respondsOnlyToItsCheck(t, url) })
 			t.Run("sends a length", func(t *testing.T) { sendsALength(t, url) })
+			if !strings.Contains(strings.ToLower(name), "php") { // `php -S` closes every connection
+				t.Run("keeps its connections", func(t *testing.T) { keepsConnections(t, url, http.MethodPost, "/", fmt.Sprintf(messageTurn, "null")) })
+			}
 			t.Run("refuses an unknown message", func(t *testing.T) { refusesUnknownMessages(t, url) })
 			if strings.HasPrefix(name, "bank") {
 				t.Run("credits a payment", func(t *testing.T) { acceptsMessage(t, url, `{"to": "anna", "amount": 5}`, "balance", 105) })
@@ -85,6 +88,7 @@ func TestTheCheckoutRefusesOnlyUnknownMessages(t *testing.T) {
 
 			url := start(t, program, "127.0.0.1")
 			refusesUnknownMessages(t, url)
+			keepsConnections(t, url, http.MethodPost, "/", fmt.Sprintf(messageTurn, "null"))
 			if strings.Contains(path, "billing") {
 				acceptsMessage(t, url, `{"customer": "anna", "total": 5}`, "total", 5)
 			}
@@ -92,7 +96,7 @@ func TestTheCheckoutRefusesOnlyUnknownMessages(t *testing.T) {
 	}
 }
 
-func TestOtherExamplesListenOnIPv6WithoutAResolver(t *testing.T) {
+func TestOtherExamples(t *testing.T) {
 	tier.Require(t, tier.CI)
 	for _, path := range []string{"auction/auction.py", "chat/chat.py", "sqlite/notes.py", "uploads/uploads.py"} {
 		t.Run(path, func(t *testing.T) {
@@ -104,7 +108,18 @@ func TestOtherExamplesListenOnIPv6WithoutAResolver(t *testing.T) {
 			t.Setenv("PACELINE_TOKEN", "test")
 			t.Setenv("PACELINE_API", fmt.Sprint("http://127.0.0.1:", harness.PortBase(t)))
 
-			listensOnIPv6(t, example(path, "/usr/bin/python3")(t))
+			program := example(path, "/usr/bin/python3")(t)
+			t.Run("listens on IPv6 without a resolver", func(t *testing.T) { listensOnIPv6(t, program) })
+
+			url := start(t, program, "127.0.0.1")
+			target := "/healthz"
+			if strings.HasPrefix(path, "uploads") {
+				target = "/"
+			}
+			t.Run("keeps its connections", func(t *testing.T) { keepsConnections(t, url, http.MethodGet, target, "") })
+			t.Run("runs no request in a body", func(t *testing.T) {
+				runsNoRequestInABody(t, url, "GET "+target+" HTTP/1.1\r\nHost: a\r\n")
+			})
 		})
 	}
 }
@@ -164,6 +179,7 @@ func refusesForgedTurns(t *testing.T, program string) {
 		url := start(t, program, "127.0.0.1")
 		wantStatus(t, url, http.Header{header: {secret}}, http.StatusOK)
 		wantStatus(t, url, http.Header{"Origin": {page}}, http.StatusForbidden)
+		runsNoRequestInABody(t, url, "POST / HTTP/1.1\r\nHost: a\r\nOrigin: "+page+"\r\n")
 	})
 }
 

@@ -2,11 +2,11 @@
 import hmac
 import json
 import traceback
+from http.server import BaseHTTPRequestHandler
 from os import environ
 from socket import AF_INET, AF_INET6
-from socketserver import TCPServer, ThreadingMixIn
+from socketserver import ThreadingTCPServer
 from typing import Any, Callable
-from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 Application = Callable[[dict[str, Any], Any], list[bytes]]
 
@@ -44,23 +44,38 @@ def wsgi(handle: Callable[[dict[str, Any]], dict[str, Any]]) -> Application:
     return app
 
 
-class Server(ThreadingMixIn, WSGIServer):
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
     address_family = AF_INET6 if ":" in HOST else AF_INET
+    allow_reuse_address = True
     daemon_threads = True
     request_queue_size = 128  # the default of 5 drops connections
 
-    def server_bind(self) -> None:  # unlike WSGIServer's, it makes no DNS lookup
-        TCPServer.server_bind(self)
-        self.server_name, self.server_port = HOST, PORT
-        self.setup_environ()
-
-
-class Quiet(WSGIRequestHandler):
-    def log_request(self, code: Any = "-", size: Any = "-") -> None:
-        pass
-
 
 def serve(app: Application) -> None:
-    server = Server((HOST, PORT), Quiet)
-    server.set_app(app)
-    server.serve_forever()
+    """Serve an application from wsgi. Unlike wsgiref's server, this one keeps its connections."""
+    class Turns(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+        wbufsize = -1  # sends the head together with the body
+        disable_nagle_algorithm = True
+
+        def do_POST(self) -> None:
+            request: dict[str, Any] = {
+                "REQUEST_METHOD": self.command,
+                "CONTENT_LENGTH": self.headers["Content-Length"],
+                "wsgi.input": self.rfile,
+            }
+            for name, value in self.headers.items():
+                request["HTTP_" + name.upper().replace("-", "_")] = value
+            self.wfile.writelines(app(request, self.start_response))
+
+        do_GET = do_POST
+
+        def start_response(self, status: str, headers: list[tuple[str, str]]) -> None:
+            self.send_response_only(int(status[:3]))
+            if status != "200 OK":  # an unread body must not pass for the next request
+                self.send_header("Connection", "close")
+            for name, value in headers:
+                self.send_header(name, value)
+            self.end_headers()
+
+    Server((HOST, PORT), Turns).serve_forever()

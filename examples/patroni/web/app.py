@@ -41,6 +41,7 @@ def query(statement: str, *values: str) -> str:
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
 
     def do_GET(self) -> None:
         self.respond("SELECT n FROM numbers")
