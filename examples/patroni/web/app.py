@@ -50,6 +50,11 @@ class Handler(BaseHTTPRequestHandler):
         self.respond("INSERT INTO numbers VALUES (%s) RETURNING n", self.path[1:])
 
     def respond(self, statement: str, *values: str) -> None:
+        # An unread body would pass for the next request.
+        if "Transfer-Encoding" in self.headers:
+            return self.send_error(411)
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+
         try:
             status, body = 200, query(statement, *values).encode()
         except psycopg2.Error as error:
