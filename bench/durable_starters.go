@@ -32,6 +32,10 @@ func namesOfStarters() (names []string) {
 // compareStarters measures the cart of each starter beside the last release's cart, which runs on that release's nodes.
 func compareStarters(ctx context.Context, o *durableOptions, r *report) error {
 	old, err := release.Latest().Binary(ctx)
+	if errors.Is(err, release.ErrNoHistory) {
+		r.notes = append(r.notes, "the starters are skipped, because "+err.Error())
+		return nil
+	}
 	if err != nil {
 		return err
 	}
