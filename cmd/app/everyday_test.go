@@ -133,7 +133,7 @@ func TestEverydayHelpCountsTheOtherCommands(t *testing.T) {
 
 func TestWhichHelpIsPrinted(t *testing.T) {
 	const (
-		shortRoot   = `^Paceline keeps .*\n\nUsage:\n.*\n\nEveryday Commands:\n  new .*\n  dev .*\n  cluster create .*\n  deploy .*\n(  .*\n){1,11}\n.*help --all\n$`
+		shortRoot   = `^Paceline runs .*\n\nUsage:\n.*\n\nEveryday Commands:\n  new .*\n  dev .*\n  cluster create .*\n  deploy .*\n(  .*\n){1,11}\n.*help --all\n$`
 		fullRoot    = `(?s)Exit codes.*\n  set-aside .*--token`
 		shortDeploy = `(?s)\nFolder Flags:\n +--host .*\nGROUP Flags:.*deploy --help-all\n$`
 		fullDeploy  = `(?s)Exit codes.*--shrink-window`

@@ -51,9 +51,9 @@ func TestTheHelpOfAVerbNamesItsCommand(t *testing.T) {
 		"rollback --help":  `(?s)^"rollback" is no top-level command; did you mean: paceline group rollback NAME\n\n.*Usage:\n  paceline group rollback`,
 		"help rollback":    `(?s)^"rollback" .*Usage:\n  paceline group rollback`,
 		"ps -h":            `^"ps" is no top-level command; did you mean one of these\?\n  paceline instance list `,
-		"xyzzy --help":     `^Paceline keeps`,
-		"help":             `^Paceline keeps`,
-		"--help group":     `^Paceline keeps`,
+		"xyzzy --help":     `^Paceline runs`,
+		"help":             `^Paceline runs`,
+		"--help group":     `^Paceline runs`,
 		"group ps --help":  `^Manage groups`,
 		"help group scale": `^Set a group's desired size`,
 	} {
