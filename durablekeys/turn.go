@@ -21,7 +21,7 @@ const (
 	MaxResponseFields  = 80
 	// MaxIdempotencyKey is the length of that header's value.
 	MaxIdempotencyKey = 255
-	// MaxReads is how often one turn may ask for more values. Together they take at most MaxRead twice.
+	// MaxReads is how often one turn may reply with a read. Together their results take at most MaxRead twice.
 	MaxReads = 8
 
 	// One turn sends at most MaxSend messages, each with at most MaxMessage of JSON.

@@ -77,6 +77,11 @@ func (r *requirement) walkField(owner reflect.Type, field reflect.StructField, v
 	if value.Kind() == reflect.String {
 		r.include(fmt.Sprintf("value %s=%s", name, value.String()))
 	}
+	if value.Type() == reflect.TypeFor[[]string]() {
+		for _, text := range value.Seq2() {
+			r.include(fmt.Sprintf("value %s=%s", name, text.String()))
+		}
+	}
 	if name == "Service.pathPrefix" && isExtendedPathPrefix(value.String()) {
 		r.include("value Service.pathPrefix=non-ASCII")
 	}

@@ -31,7 +31,7 @@ var releasedLevels = map[int]string{
 type inventory struct {
 	names  map[string]bool
 	always map[string]bool // fields that are encoded even when they are not set
-	text   map[string]bool // fields that are strings
+	text   map[string]bool // fields that are strings, or lists of them
 	// embeddedAs has the fields that embed a type, by the beginning of the names of that type's fields.
 	embeddedAs map[string][]string
 	visited    map[reflect.Type]bool
@@ -93,7 +93,7 @@ func (inv *inventory) addField(owner reflect.Type, field reflect.StructField) {
 	name = "field " + name
 	inv.names[name] = true
 	inv.always[name] = encodedWhenUnset(owner, field)
-	inv.text[name] = field.Type.Kind() == reflect.String
+	inv.text[name] = field.Type.Kind() == reflect.String || field.Type == reflect.TypeFor[[]string]()
 	if field.Anonymous {
 		inner := "field " + strings.TrimPrefix(field.Type.String(), "fsm.") + "."
 		inv.embeddedAs[inner] = append(inv.embeddedAs[inner], name)

@@ -68,7 +68,8 @@ type Template struct {
 	// state, and Paceline commits its reply exactly once. The group needs service.routeByShard.durable.
 	Turns bool `json:"turns,omitempty"`
 	// Handles lists the further turns that the program knows: "tasks" for tasks and their results, "groups" for messages
-	// from other groups, and "listeners" for WebSockets and event streams. Stored work waits for a version that lists it.
+	// from other groups, "listeners" for WebSockets and event streams, and "questions" for questions from other keys.
+	// Stored work waits for a version that lists it.
 	Handles []string `json:"handles,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`
@@ -199,7 +200,7 @@ func (t *Template) validateAt(level int) error {
 	t.validateContainer(&f)
 	f.registrySecret(t)
 	t.validateLinks(&f)
-	t.validateHandles(&f)
+	t.validateHandles(&f, level)
 	t.validateVolumes(&f, level)
 	t.validateFiles(&f)
 	t.validateBackup(&f)

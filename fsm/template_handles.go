@@ -10,20 +10,26 @@ const (
 	HandlesTasks     = "tasks"
 	HandlesGroups    = "groups"
 	HandlesListeners = "listeners"
+	// HandlesQuestions needs [LevelDefaults].
+	HandlesQuestions = "questions"
 )
 
-func (t *Template) validateHandles(f *fieldErrors) {
+func (t *Template) validateHandles(f *fieldErrors, level int) {
 	if len(t.Handles) == 0 {
 		return
 	}
 	f.check(t.Turns, "handles", "needs turns")
 
 	for n, work := range t.Handles {
-		if work != HandlesTasks && work != HandlesGroups && work != HandlesListeners {
+		isOld := work == HandlesTasks || work == HandlesGroups || work == HandlesListeners
+		switch {
+		case !isOld && level < LevelDefaults: // all members must return the same text
 			f.check(false, "handles", "has %.40q, but may only have %s, %s and %s", work, HandlesTasks, HandlesGroups, HandlesListeners)
 			return
-		}
-		if slices.Contains(t.Handles[:n], work) {
+		case !isOld && work != HandlesQuestions:
+			f.check(false, "handles", "has %.40q, but may only have %s, %s, %s and %s", work, HandlesTasks, HandlesGroups, HandlesListeners, HandlesQuestions)
+			return
+		case slices.Contains(t.Handles[:n], work):
 			f.check(false, "handles", "has %s twice", work)
 			return
 		}

@@ -68,6 +68,8 @@ type View struct {
 	IsTooLarge bool
 	// Pages has the result of each query.
 	Pages []durablekeys.Details
+	// Fetched has the results of the turn's other reads. The caller of Begin adds them.
+	Fetched []Fetched
 	// Alarm is zero for none. A ringing one counts, except in its own turn.
 	Alarm time.Time
 	// Attachment is the JSON of the turn's listener; "" for a turn without one.
@@ -75,6 +77,15 @@ type View struct {
 	// ReceiptLimit is that of the [Shard], for a request with an Idempotency-Key.
 	ReceiptLimit int
 }
+
+// Fetched is the result of a read outside the turn's key. Position counts the reads of all kinds before it.
+type Fetched struct {
+	Position int
+	JSON     []byte
+}
+
+// Reads returns how many reads of all kinds the turn has made.
+func (v *View) Reads() int { return len(v.Pages) + len(v.Fetched) }
 
 // Find returns the JSON of a value that the view has, or "".
 func (v *View) Find(name string) string {

@@ -13,12 +13,12 @@ import (
 // Fit refuses a reply that does not fit the state which its turn has got. onlyReads is set for a GET or a HEAD.
 func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 	switch {
-	case r.Read != nil && len(v.Pages) == durablekeys.MaxReads:
-		return fmt.Errorf("it asks for more values after %d reads; the results are in the turn's field reads", durablekeys.MaxReads)
+	case r.Read != nil && v.Reads() == durablekeys.MaxReads:
+		return fmt.Errorf("it has another read after %d reads; the results are in the turn's field reads", durablekeys.MaxReads)
 	case r.Read != nil:
 		return nil
 	case v.IsTooLarge && len(v.Pages) == 0:
-		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read")
+		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read of values")
 	case onlyReads && r.Changes(v):
 		return errors.New("it has values, an alarm, messages or frames, but a GET or HEAD cannot change anything; use POST")
 	case !v.IsTooLarge && !entries.FitsTurn(r.sizeAfter(v)):

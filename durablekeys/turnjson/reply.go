@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -22,8 +21,8 @@ import (
 // Reply is what a program has replied to a turn.
 type Reply struct {
 	entries.Effects
-	// Read, unless it is nil, asks for more values. Nothing else is set then.
-	Read   *durablekeys.Query
+	// Read, unless it is nil, asks for another run with one more result. Nothing else is set then.
+	Read   *Read
 	Status int
 	// Response is the whole response in HTTP/1.1, or an [entries.Deferral].
 	Response []byte
@@ -43,7 +42,6 @@ type Reply struct {
 var (
 	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "retryAfter", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
 	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
-	readMembers    = []string{"names", "prefix", "after", "limit"}
 	// anyJSON are the members whose values are the program's own.
 	anyJSON = []string{"body", "result", "attachment"}
 )
@@ -135,7 +133,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	r := &Reply{}
-	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readQuery(o, text)); err != nil {
+	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readRead(o, text)); err != nil {
 		return nil, err
 	}
 	hasResponse, err := r.readResponse(o, maxResponse)
@@ -284,61 +282,4 @@ func readDue(m *durablekeys.Message, o object) (err error) {
 		m.At = at.At
 	}
 	return nil
-}
-
-// noName is a prefix that selects nothing, because names are UTF-8.
-const noName = "\xff"
-
-// readQuery reads the member read of a reply, whose whole JSON is text.
-func (r *Reply) readQuery(reply object, text []byte) error {
-	if reply["read"] == nil {
-		return nil
-	}
-	o, err := parseObject("read", reply["read"], readMembers)
-	if err != nil {
-		return err
-	}
-
-	var q durablekeys.Query
-	var prefixErr, afterErr, limitErr error
-	q.Prefix, prefixErr = o.text("prefix")
-	q.After, afterErr = o.text("after")
-	q.Limit, limitErr = o.integer("limit", durablekeys.MaxReadValues)
-	if err := cmp.Or(prefixErr, afterErr, limitErr); err != nil {
-		return fmt.Errorf("in read, %w", err)
-	}
-
-	if o["names"] != nil && json.Unmarshal(o["names"], &q.Names) != nil {
-		return errors.New("in read, names must be a list of strings")
-	}
-	isRange := q.Prefix != "" || q.After != "" || q.Limit != 0
-	if len(q.Names) > 0 && isRange {
-		return errors.New("read cannot combine names with prefix, after or limit")
-	}
-
-	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list
-	// or prefix. It has computed that, and expects another run.
-	if len(q.Names) == 0 && !isRange {
-		switch only := onlyMember(onlyMember(text)); {
-		case string(only) == `""`:
-		case only != nil && valuejson.IsEmptyArray(only):
-			q.Prefix = noName
-		default:
-			return nil
-		}
-	}
-
-	r.Read = &q
-	return entries.CheckQuery(q)
-}
-
-// onlyMember returns the value of a JSON object's member; nil unless it has exactly one.
-func onlyMember(text []byte) (only []byte) {
-	for _, value := range valuejson.Members(text) {
-		if only != nil {
-			return nil
-		}
-		only = value
-	}
-	return only
 }

@@ -27,7 +27,8 @@ func effects(r *turnjson.Reply) string {
 	for _, m := range r.Send {
 		parts = append(parts, fmt.Sprintf("send(%q %s %s)", m.To, string(m.JSON), due(m.At, m.Delay)))
 	}
-	if q := r.Read; q != nil {
+	if r.Read != nil && r.Read.Values != nil {
+		q := r.Read.Values
 		parts = append(parts, fmt.Sprintf("read(%q %q %q %d)", q.Names, q.Prefix, q.After, q.Limit))
 	}
 	return strings.Join(parts, " ")

@@ -63,11 +63,24 @@ func Encode(id, key string, now time.Time, fields []byte, v *entries.View) []byt
 		b = valuejson.AppendString(appendComma(b, n), folder)
 	}
 
-	b = append(b, `],"reads":[`...)
-	for n := range v.Pages {
-		b = appendPage(appendComma(b, n), &v.Pages[n])
-	}
+	b = appendReads(append(b, `],"reads":[`...), v)
 	return append(b, "]}"...)
+}
+
+// appendReads appends the results of all kinds of reads, in the order of the reads.
+func appendReads(b []byte, v *entries.View) []byte {
+	pages, fetched := v.Pages, v.Fetched
+	for n := range v.Reads() {
+		b = appendComma(b, n)
+		if len(fetched) > 0 && fetched[0].Position == n {
+			b = append(b, fetched[0].JSON...)
+			fetched = fetched[1:]
+		} else {
+			b = appendPage(b, &pages[0])
+			pages = pages[1:]
+		}
+	}
+	return b
 }
 
 // appendComma appends one before all items of a list but the first.

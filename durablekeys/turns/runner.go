@@ -35,13 +35,13 @@ type Config struct {
 	// [NewRunner] sets these, which the turns of all kinds share.
 	estimates *estimates
 	waiters   *waiters
+	memory    *requestMemory
 	process   entries.Process
 }
 
 // Runner runs the turns of the keys whose stored shards its node leads.
 type Runner struct {
 	cfg     Config
-	memory  requestMemory
 	counts  turnCounts
 	running runningMessages
 	runs    taskRuns
@@ -50,6 +50,7 @@ type Runner struct {
 // NewRunner returns a runner.
 func NewRunner(cfg Config) *Runner {
 	cfg.estimates, cfg.waiters = &estimates{}, newWaiters()
+	cfg.memory = &requestMemory{}
 	cfg.process = entries.Process{Node: cfg.Queue.Node(), ID: rand.Text()[:16]}
 	return &Runner{cfg: cfg}
 }
@@ -134,10 +135,10 @@ func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 		k.key = q.key
 	}
 
-	if err := r.memory.enter(k, len(q.fields)); err != nil {
+	if err := r.cfg.memory.enter(k, len(q.fields)); err != nil {
 		return err
 	}
-	defer r.memory.leave(k, len(q.fields))
+	defer r.cfg.memory.leave(k, len(q.fields))
 
 	var err error
 	t.arrived = time.Now()

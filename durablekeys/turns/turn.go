@@ -56,6 +56,9 @@ type turn struct {
 	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
 	pending Pending
 
+	// reads are those that the program has replied with since the turn began, or since its last conflict.
+	reads reads
+
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
 	response []byte
@@ -93,9 +96,9 @@ func (t *turn) run(ctx context.Context) (err error) {
 	var effects entries.Effects
 	defer func() { t.noteOutcome(seen, effects, err) }()
 
-	var queries []durablekeys.Query
+	defer t.forgetReads()
 	for conflicts := 0; conflicts < maxConflicts; {
-		view, err := t.begin(ctx, queries)
+		view, err := t.begin(ctx)
 		if err != nil {
 			return err
 		}
@@ -103,7 +106,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 			t.replay(view.Response)
 			return nil
 		}
-		if isFirstRun := conflicts == 0 && queries == nil; isFirstRun { // a later refusal could follow a charged card
+		if isFirstRun := conflicts == 0 && view.Reads() == 0; isFirstRun { // a later refusal could follow a charged card
 			if err := t.checkShare(ctx, view.ReceiptLimit); err != nil {
 				return err
 			}
@@ -117,7 +120,9 @@ func (t *turn) run(ctx context.Context) (err error) {
 			return err
 		}
 		if reply.Read != nil {
-			queries = append(queries, *reply.Read)
+			if err := t.read(ctx, view, reply.Read); err != nil {
+				return err
+			}
 			continue
 		}
 
@@ -130,7 +135,8 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if err := t.commit(ctx, view, reply); fsm.KindOf(err) != fsm.StaleRevision {
 			return err
 		}
-		conflicts, queries = conflicts+1, nil
+		conflicts++
+		t.forgetReads()
 	}
 	return fsm.Errorf(fsm.Unavailable, "", "", "the key was changed through its storage during each of %d runs", maxConflicts)
 }
@@ -179,10 +185,10 @@ func (t *turn) wait(ctx context.Context) (err error) {
 }
 
 // begin reads what the program gets. A turn that only reads waits until that is committed.
-func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *entries.View, err error) {
+func (t *turn) begin(ctx context.Context) (view *entries.View, err error) {
 	view = &entries.View{}
 	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
-		*view, err = t.Begin(shard, queries, now)
+		*view, err = t.Begin(shard, t.reads.queries, now)
 		return entries.Result{}, err
 	})
 	if view.IsDone && fsm.KindOf(err) == fsm.OutOfMemory { // a full disk has only refused to extend the receipt
@@ -194,6 +200,9 @@ func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *en
 		t.lead = Lead{} // the next run reads everything anew
 	}
 	t.StartBy = time.Time{} // with the lock and the lead, no other copy can take effect from here on
+	if err == nil {
+		err = t.reads.addTo(view)
+	}
 	return view, blameReply(err)
 }
 

@@ -30,7 +30,7 @@ func (p *Program) Replay(ctx context.Context, saved *SavedTurn) error {
 		return err
 	}
 	if reply.Read != nil {
-		return errors.New("the program asks to read values that the saved turn does not have; add them to the file's list reads")
+		return errors.New("the program replies with a read whose result the saved turn does not have; add it to the file's list reads")
 	}
 
 	o := turns.Outcome{Key: saved.Key, Cause: saved.Cause, Fields: saved.text[1:], Status: reply.Status, Response: reply.Response}

@@ -15,6 +15,7 @@ var withoutHandling = map[string]string{
 	fsm.HandlesTasks:     "its tasks will wait",
 	fsm.HandlesGroups:    "messages from other groups will wait",
 	fsm.HandlesListeners: "its listeners will be closed",
+	fsm.HandlesQuestions: "turns that ask its keys will fail",
 }
 
 // WarnOfDroppedHandles names what base handles, and --handles omits.

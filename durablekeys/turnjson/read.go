@@ -1,0 +1,89 @@
+package turnjson
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/valuejson"
+)
+
+// Read is the member read of a reply. It has exactly one kind, and adds one item to the turn's reads.
+type Read struct {
+	// Values selects values of the turn's own key.
+	Values *durablekeys.Query
+}
+
+// readMembers are those of all kinds, because a typed language has one type for them.
+var readMembers = []string{"names", "prefix", "after", "limit"}
+
+// readRead reads the member read of a reply, whose whole JSON is text.
+func (r *Reply) readRead(reply object, text []byte) error {
+	if reply["read"] == nil {
+		return nil
+	}
+	o, err := parseObject("read", reply["read"], readMembers)
+	if err != nil {
+		return err
+	}
+
+	var read Read
+	switch {
+	default:
+		read.Values, err = parseValuesRead(o, text)
+	}
+	if err == nil && read != (Read{}) {
+		r.Read = new(read)
+	}
+	return err
+}
+
+// noName is a prefix that selects nothing, because names are UTF-8.
+const noName = "\xff"
+
+// parseValuesRead returns the values that a read selects, or nil if it is not set. text is the whole reply.
+func parseValuesRead(o object, text []byte) (*durablekeys.Query, error) {
+	var q durablekeys.Query
+	var prefixErr, afterErr, limitErr error
+	q.Prefix, prefixErr = o.text("prefix")
+	q.After, afterErr = o.text("after")
+	q.Limit, limitErr = o.integer("limit", durablekeys.MaxReadValues)
+	if err := cmp.Or(prefixErr, afterErr, limitErr); err != nil {
+		return nil, fmt.Errorf("in read, %w", err)
+	}
+
+	if o["names"] != nil && json.Unmarshal(o["names"], &q.Names) != nil {
+		return nil, errors.New("in read, names must be a list of strings")
+	}
+	isRange := q.Prefix != "" || q.After != "" || q.Limit != 0
+	if len(q.Names) > 0 && isRange {
+		return nil, errors.New("read cannot combine names with prefix, after or limit")
+	}
+
+	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list
+	// or prefix. It has computed that, and expects another run.
+	if len(q.Names) == 0 && !isRange {
+		switch only := onlyMember(onlyMember(text)); {
+		case string(only) == `""`:
+		case only != nil && valuejson.IsEmptyArray(only):
+			q.Prefix = noName
+		default:
+			return nil, nil
+		}
+	}
+	return &q, entries.CheckQuery(q)
+}
+
+// onlyMember returns the value of a JSON object's member; nil unless it has exactly one.
+func onlyMember(text []byte) (only []byte) {
+	for _, value := range valuejson.Members(text) {
+		if only != nil {
+			return nil
+		}
+		only = value
+	}
+	return only
+}

@@ -1,0 +1,77 @@
+package turns
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// reads has what a turn's program has asked to read. The key's own values are read again before each run, under the
+// shard's lock. Anything else is fetched once, and kept as JSON.
+type reads struct {
+	queries []durablekeys.Query
+	fetched []entries.Fetched
+	// version is that of the key when the first result was fetched.
+	version entries.Version
+}
+
+// read prepares the result of a reply's read for the next run. view is what the last run has got.
+func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) error {
+	var result []byte
+	var err error
+	switch {
+	case read.Values != nil:
+		t.reads.queries = append(t.reads.queries, *read.Values)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return t.keep(view, result)
+}
+
+// keep stores a fetched result, which counts in the memory of the group's requests until [turn.forgetReads].
+func (t *turn) keep(view *entries.View, result []byte) error {
+	if err := t.cfg.memory.enter(keyID{group: t.group}, len(result)); err != nil {
+		return err
+	}
+
+	if len(t.reads.fetched) == 0 {
+		t.reads.version = view.Version
+	}
+	t.reads.fetched = append(t.reads.fetched, entries.Fetched{Position: view.Reads(), JSON: result})
+	return nil
+}
+
+func (t *turn) forgetReads() {
+	for _, f := range t.reads.fetched {
+		t.cfg.memory.leave(keyID{group: t.group}, len(f.JSON))
+	}
+	t.reads = reads{}
+}
+
+// addTo completes a view with the fetched results. The program chose those reads from the key's values, so the view gets
+// the version that it saw then: if the storage protocol or an operator has changed the key since, the commit is a conflict.
+func (r *reads) addTo(view *entries.View) error {
+	if len(r.fetched) == 0 {
+		return nil
+	}
+	view.Fetched, view.Version = r.fetched, r.version
+
+	size := 0
+	for _, f := range r.fetched {
+		size += len(f.JSON)
+	}
+	for _, page := range view.Pages {
+		for _, value := range page.Values {
+			size += len(value.Name) + len(value.JSON)
+		}
+	}
+	if size > 2*durablekeys.MaxRead {
+		return fsm.Errorf(fsm.TooLarge, "", "", "the results of the turn's reads have more than %d bytes together", 2*durablekeys.MaxRead)
+	}
+	return nil
+}
