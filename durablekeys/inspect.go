@@ -32,6 +32,8 @@ type Details struct {
 	Summary
 	Values  []Value
 	HasMore bool
+	// Index has all the key's index entries, in the order of [Whole.Index]. [Inspector.Inspect] sets it for a query without After.
+	Index []IndexEntry
 }
 
 // Alarm is the alarm of a key, with its deliveries. It is zero for none.
@@ -77,6 +79,8 @@ type Counts struct {
 	// Receipts and MessageBytes are about the memory of those entries.
 	Receipts     Size `json:"receipts,omitzero"`
 	MessageBytes int  `json:"messageBytes,omitempty"`
+	// IndexEntries are those of all indexes. Their bytes include the keys' lists of their entries.
+	IndexEntries Size `json:"indexEntries,omitzero"`
 }
 
 // Add adds the counts of further shards.
@@ -88,6 +92,7 @@ func (c *Counts) Add(more Counts) {
 	c.Tasks += more.Tasks
 	c.Receipts.Add(more.Receipts)
 	c.MessageBytes += more.MessageBytes
+	c.IndexEntries.Add(more.IndexEntries)
 }
 
 // Census has the counts of a group. Unless it is complete, they are lower bounds.

@@ -27,9 +27,9 @@ const (
 	Set Action = "set"
 	// Stage stores a part of a key's new values, where nothing reads them.
 	Stage Action = "stage"
-	// Replace has the last part, or the only one. It gives the key those values and an alarm in the place of all that it had.
+	// Replace has the last part, or the only one. It gives the key those values, an alarm and index entries in the place of all that it had.
 	Replace Action = "replace"
-	// Delete removes a key's values and alarm, and empties the responses in its receipts.
+	// Delete removes a key's values, alarm and index entries, and empties the responses in its receipts.
 	Delete Action = "delete"
 	// Erase is Delete, and then records the key's hash, so that a restore leaves the key out. It needs feature level 17.
 	Erase Action = "erase"
@@ -79,6 +79,8 @@ type Repair struct {
 	// Part counts the earlier parts of a replacement, and Alarm is its alarm; zero for none.
 	Part  int
 	Alarm time.Time
+	// Index has all index entries of a replacement, which needs feature level 17 for any. Their Key is ignored.
+	Index []IndexEntry
 	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task or a listener.
 	To, Message string
 	// ToGroup is that receiver's group; "" for the key's own.
@@ -124,8 +126,9 @@ type Waiting struct {
 type Whole struct {
 	Key      string
 	Revision uint64
-	Values   []Value   // in the order of their names
-	Alarm    time.Time // zero for none
+	Values   []Value      // in the order of their names
+	Alarm    time.Time    // zero for none
+	Index    []IndexEntry // in the order of their indexes' names, and then in each index's order
 	Messages []Waiting
 	Tasks    int // with their results
 }

@@ -1,0 +1,85 @@
+package entries
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+)
+
+// An index entry is stored in the shard of its key, from feature level 17. The names sort by index, then by at, and then by key:
+//
+//	z INDEX \x01 AT \x01 {KEY}    the JSON of its body, or nothing
+//
+// The byte after AT is below all types of elements, so a list comes before the longer ones that begin with it.
+const indexKind = "z"
+
+// The names of all index entries lie from FirstIndexEntry up to AfterIndexEntries, and no others do.
+const (
+	FirstIndexEntry   = indexKind
+	AfterIndexEntries = indexKind + "{" // above all characters of an index's name
+)
+
+// CheckIndexName refuses a text that cannot be the name of an index.
+func CheckIndexName(index string) error {
+	isForeign := func(r rune) bool {
+		isLetter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		isDigit := r >= '0' && r <= '9'
+		return !isLetter && !isDigit && r != '-' && r != '_' && r != '.'
+	}
+
+	if index == "" || len(index) > durablekeys.MaxIndexName || strings.ContainsFunc(index, isForeign) {
+		return fmt.Errorf("%.40q is not the name of an index, which has 1 to %d of the characters A-Z a-z 0-9 - _ .", index, durablekeys.MaxIndexName)
+	}
+	return nil
+}
+
+// IndexRange returns the range of the names of an index's entries whose at begins with prefix, is not before from, and is before
+// before. Each of those is "" for no restriction. The range includes first, and not end. It is empty if they are equal.
+func IndexRange(index string, prefix, from, before At) (first, end string) {
+	base := indexKind + index + lowEnd
+	first = base + string(max(prefix, from))
+	end = base + string(prefix) + afterElements
+	if before != "" {
+		end = min(end, base+string(before))
+	}
+	return first, max(first, end)
+}
+
+// afterElements is above all types of elements.
+const afterElements = string(rune(stringType + 1))
+
+// IndexEntryName returns the name under which a key's entry is stored.
+func IndexEntryName(index string, at At, key string) string {
+	return indexKind + string(locate(index, at)) + tagOf(HeadName(key))
+}
+
+// location is the part of an index entry's name between its kind and its hash tag.
+type location string
+
+func locate(index string, at At) location { return location(index + lowEnd + string(at) + lowEnd) }
+
+// index returns the name of the location's index.
+func (l location) index() string {
+	index, _, _ := strings.Cut(string(l), lowEnd)
+	return index
+}
+
+// ParseIndexEntry decodes a stored index entry.
+func ParseIndexEntry(name, value string) (durablekeys.IndexEntry, error) {
+	key, isNamed := keyIn(name)
+	start, _, _ := strings.Cut(name, "{")
+	start, hasKind := strings.CutPrefix(start, indexKind)
+	index, at, _ := strings.Cut(start, lowEnd)
+	at, isEnded := strings.CutSuffix(at, lowEnd)
+	list, isValid := decodeAt(at)
+	if !isNamed || !hasKind || !isEnded || !isValid {
+		return durablekeys.IndexEntry{}, errDamaged()
+	}
+
+	e := durablekeys.IndexEntry{Index: index, Key: key, At: list}
+	if value != "" {
+		e.Body = []byte(value)
+	}
+	return e, nil
+}
