@@ -41,8 +41,8 @@ func (l *leaf) all() run { return run{l, 0, l.len()} }
 
 func (r run) countValues() int {
 	count := r.to - r.from
-	if r.leaf.tombstones == 0 {
-		return count
+	if r.leaf.tombstones == 0 || r == r.leaf.all() {
+		return count - int(r.leaf.tombstones)
 	}
 
 	for at := r.from; at < r.to; at++ {

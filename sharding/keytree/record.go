@@ -201,6 +201,9 @@ func (r Ref) compare(other string) int {
 	return compareText(rec[key:value], other)
 }
 
+// IsBefore reports whether the entry's key sorts before another one.
+func (r Ref) IsBefore(key string) bool { return r.compare(key) < 0 }
+
 // HasPrefix reports whether the entry's key has a prefix.
 func (r Ref) HasPrefix(prefix string) bool {
 	rec := r.record()

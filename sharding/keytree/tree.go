@@ -212,7 +212,7 @@ func (t *Tree) Ascend(from string, yield func(Ref) bool) {
 }
 
 // Count returns the number of values from a key up to a later one, which is left out. Those that have expired count too. It
-// reads the entries of a leaf only if the leaf has tombstones.
+// reads entries only in the first and the last leaf.
 func (t *Tree) Count(from, to string) int { return t.sum(from, to, run.countValues) }
 
 // Measure returns the bytes of the values that [Tree.Count] counts, with their keys and records.

@@ -54,15 +54,36 @@ func (t *Tree) AscendValues(from string, yield func(Ref) bool) (hasPassed bool) 
 
 		if isInRun {
 			hasPassed = true
-			from, isInRun = t.nextWithValues(runFence)
+			from, isInRun = nextWithValues(t.withValues.Ascend, runFence)
 		}
 	}
 	return hasPassed
 }
 
-// nextWithValues returns the fence of the first leaf from a fence on that has a value.
-func (t *Tree) nextWithValues(from string) (fence string, exists bool) {
-	t.withValues.Ascend(from, func(f string) bool {
+// DescendValues yields the values before a key, the last one first. It passes tombstones as [Tree.AscendValues] does.
+func (t *Tree) DescendValues(before string, yield func(Ref) bool) {
+	for from, isInRun := before, true; isInRun; {
+		isInRun = false
+		t.leaves.Descend(from, func(fence string, l *leaf) bool {
+			if !l.hasValues() {
+				from, isInRun = nextWithValues(t.withValues.Descend, fence)
+				return false
+			}
+
+			end, _ := l.search(before)
+			for at := end - 1; at >= 0; at-- {
+				if r := l.ref(at); !r.Deleted() && !yield(r) {
+					return false
+				}
+			}
+			return true
+		})
+	}
+}
+
+// nextWithValues returns the first fence that a walk through [Tree.withValues] meets.
+func nextWithValues(walk func(string, func(string) bool), from string) (fence string, exists bool) {
+	walk(from, func(f string) bool {
 		fence, exists = f, true
 		return false
 	})

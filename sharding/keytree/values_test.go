@@ -11,7 +11,7 @@ import (
 )
 
 // Runs of keys become values, become tombstones or are forgotten, in a tree and in its copies.
-func TestAscendValuesPassesRunsOfTombstones(t *testing.T) {
+func TestScansOfValuesPassRunsOfTombstones(t *testing.T) {
 	const keys = 2000
 	for seed := range uint64(tier.Seeds(3, 10, 200)) {
 		r := rand.New(rand.NewPCG(seed, 3))
@@ -31,6 +31,7 @@ func TestAscendValuesPassesRunsOfTombstones(t *testing.T) {
 
 			for _, tree := range trees {
 				compareValues(t, tree, numbered(r.IntN(keys)), 1+r.IntN(500))
+				compareDescent(t, tree, numbered(r.IntN(keys+500)), 1+r.IntN(500))
 			}
 		}
 	}
@@ -58,6 +59,30 @@ func compareValues(t *testing.T, tree *keytree.Tree, from string, most int) {
 	}
 	if indexed, want := tree.LeavesWithValues(); indexed != want {
 		t.Fatalf("%d leaves are in the index, but %d have values", indexed, want)
+	}
+}
+
+func compareDescent(t *testing.T, tree *keytree.Tree, before string, most int) {
+	t.Helper()
+	var got, want []string
+	tree.Ascend("", func(r keytree.Ref) bool {
+		if !r.Deleted() && r.Key() < before {
+			want = append(want, r.Key())
+		}
+		return true
+	})
+	if count := tree.Count("", before); count != len(want) {
+		t.Fatalf("before %s: the count is %d, want %d", before, count, len(want))
+	}
+	slices.Reverse(want)
+	want = want[:min(most, len(want))]
+
+	tree.DescendValues(before, func(r keytree.Ref) bool {
+		got = append(got, r.Key())
+		return len(got) < most
+	})
+	if !slices.Equal(got, want) {
+		t.Fatalf("before %s: %d values, want %d", before, len(got), len(want))
 	}
 }
 

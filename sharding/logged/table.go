@@ -1,5 +1,7 @@
 package logged
 
+import "strings"
+
 // Table is how a store reads a replica, whose values may be in the log alone. Its user has the shard's lock.
 type Table interface {
 	// Newest returns the newest item of a key, which may never be committed.
@@ -14,6 +16,8 @@ type Table interface {
 	ScanNewest(from string, yield func(Item) bool)
 	// ScanNewestValues yields the newest values with a prefix. They are final once the entry restsOn is committed.
 	ScanNewestValues(from, prefix string, yield func(Item) bool) (restsOn uint64)
+	// ScanNewestSpan is ScanNewestValues for a span.
+	ScanNewestSpan(span Span, yield func(Item) bool) (restsOn uint64)
 	// ScanExpiring yields the newest values that have a time to live, the soonest to expire first.
 	ScanExpiring(yield func(Item) bool)
 	// ScanAround yields each of the newest values once, beginning where pick chooses.
@@ -42,6 +46,33 @@ type Table interface {
 	AbandonClean()
 	// Rebase has load put the values of each piece into memory. After an error, the replica must not be used.
 	Rebase(epoch uint64, load func([]Item) error) error
+}
+
+// Span is the keys from one up to another, which is left out. With IsReverse, the last one comes first.
+type Span struct {
+	From, Before string
+	IsReverse    bool
+}
+
+// Has reports whether a key is in the span.
+func (s Span) Has(key string) bool { return s.From <= key && key < s.Before }
+
+// After returns the part of the span that follows a key in the span's order. The key need not be in the span.
+func (s Span) After(key string) Span {
+	if s.IsReverse {
+		s.Before = min(s.Before, key)
+	} else {
+		s.From = max(s.From, key+"\x00")
+	}
+	return s
+}
+
+// Compare orders two keys as the span does.
+func (s Span) Compare(a, b string) int {
+	if s.IsReverse {
+		return strings.Compare(b, a)
+	}
+	return strings.Compare(a, b)
 }
 
 // Frozen is what a table had at one moment. It is read without a lock.

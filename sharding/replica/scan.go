@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/sharding/keytree"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // ScanNewestValues yields the newest values that have a prefix, from a key on, in order. They may never be committed. Its cost
@@ -22,15 +23,47 @@ func (v items) ScanNewestValues(from, prefix string, yield func(item) bool) (res
 	})
 
 	if hasPassed {
-		restsOn = max(restsOn, uint64(v.r.table.pendingDeletion(prefix)))
+		deletion := v.r.table.newestPending(func(e *Entry) bool { return e.Deleted && strings.HasPrefix(e.Key, prefix) })
+		restsOn = max(restsOn, uint64(deletion))
 	}
 	return restsOn
 }
 
-// pendingDeletion returns the newest deletion with a prefix that is not known to be committed; 0 for none.
-func (t *table) pendingDeletion(prefix string) Number {
+// ScanNewestSpan is [items.ScanNewestValues] for a span. It copies no value outside the span.
+func (v items) ScanNewestSpan(span logged.Span, yield func(item) bool) (restsOn uint64) {
+	isStopped, last := false, ""
+	visit := func(ref keytree.Ref) bool {
+		i := unpack(ref)
+		last = i.Key
+		isStopped = !yield(i)
+		return !isStopped
+	}
+
+	t := v.r.table
+	if span.IsReverse {
+		t.keys.DescendValues(span.Before, func(ref keytree.Ref) bool { return !ref.IsBefore(span.From) && visit(ref) })
+	} else {
+		t.keys.AscendValues(span.From, func(ref keytree.Ref) bool { return ref.IsBefore(span.Before) && visit(ref) })
+	}
+
+	return uint64(t.newestPending(func(e *Entry) bool {
+		isUnseen := isStopped && span.Compare(e.Key, last) > 0
+		return span.Has(e.Key) && !isUnseen
+	}))
+}
+
+// CountSpan returns the number of the newest values in a span. It is final once the entry restsOn is committed.
+func (r *Replica) CountSpan(span logged.Span) (count int, restsOn Number) {
+	if span.From >= span.Before {
+		return 0, 0
+	}
+	return r.CountNewest(span.From, span.Before), r.table.newestPending(func(e *Entry) bool { return span.Has(e.Key) })
+}
+
+// newestPending returns the newest entry that matches, and is not known to be committed; 0 for none.
+func (t *table) newestPending(matches func(*Entry) bool) Number {
 	for _, e := range slices.Backward(t.after(t.known)) {
-		if e.Deleted && strings.HasPrefix(e.Key, prefix) {
+		if matches(e) {
 			return e.Number
 		}
 	}
