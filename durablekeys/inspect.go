@@ -13,6 +13,10 @@ type Inspector interface {
 	// ListPaused is List for the names of the paused keys, which need not exist.
 	ListPaused(ctx context.Context, group, prefix, after string, limit int) (keys []string, hasMore bool, err error)
 	Inspect(ctx context.Context, group, key string, q Query) (Details, error)
+
+	IndexReader
+	// NextIndex returns the first name after another one of an index that has entries; "" if there is none.
+	NextIndex(ctx context.Context, group, after string) (index string, err error)
 }
 
 // Summary describes a key without its values.

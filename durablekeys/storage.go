@@ -60,6 +60,10 @@ type Query struct {
 	After  string
 	// Limit allows a partial result. With 0, a result past the limits of a read is an error.
 	Limit int
+	// Before, unless it is "", leaves out the names from that one on. IsReverse begins with the last name. Only turns set the
+	// two, so they never travel between nodes.
+	Before    string
+	IsReverse bool
 }
 
 // Value is a named value. In a [Change], nil JSON deletes it.
@@ -71,7 +75,7 @@ type Value struct {
 // State is what a key has at one revision.
 type State struct {
 	Revision uint64
-	Values   []Value // in the order of their names
+	Values   []Value // in the order of their names, or in its reverse
 	// HasMore says that a query with a limit has further values.
 	HasMore bool
 	Alarm   time.Time // zero for none

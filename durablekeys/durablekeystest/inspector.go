@@ -60,6 +60,9 @@ func (d Inspector) Inspect(_ context.Context, _, key string, q durablekeys.Query
 
 		values := slices.DeleteFunc(found.Values, func(v durablekeys.Value) bool { return v.Name <= q.After || !strings.HasPrefix(v.Name, q.Prefix) })
 		found.Values, found.HasMore = values[:min(q.Limit, len(values))], len(values) > q.Limit
+		if q.After == "" {
+			found.Index = entriesOf(key)
+		}
 		return found, nil
 	}
 	return durablekeys.Details{Summary: durablekeys.Summary{Key: key, IsPaused: key == pausedKey}}, nil

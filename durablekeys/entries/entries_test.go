@@ -392,6 +392,10 @@ func (s *shard) Compare(name string, value []byte) (int, bool, bool) {
 	return plainshard.Compare(s, name, value)
 }
 
+func (s *shard) ScanBackward(before, prefix string, yield func(string, entries.LazyValue) bool) {
+	plainshard.ScanBackward(s, before, prefix, yield)
+}
+
 func (s *shard) ScanLazily(from, prefix string, yield func(string, entries.LazyValue) bool) {
 	plainshard.ScanLazily(s, s.expiries, from, prefix, yield)
 }

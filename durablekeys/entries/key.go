@@ -19,6 +19,8 @@ type Shard interface {
 	Scan(from, prefix string, yield func(name, value string) bool)
 	// ScanLazily is Scan that reads only the values which are asked for. A value is valid during its call.
 	ScanLazily(from, prefix string, yield func(name string, value LazyValue) bool)
+	// ScanBackward is ScanLazily from the last entry before a name, which sorts no later than the end of the prefix. Only turns call it.
+	ScanBackward(before, prefix string, yield func(name string, value LazyValue) bool)
 	// Compare returns the size of an entry's value, and whether that equals another. It reads none that it can tell apart.
 	Compare(name string, value []byte) (size int, exists, isEqual bool)
 	Put(name, value string)

@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -39,7 +40,7 @@ func (k *key) read(q durablekeys.Query) error {
 	if len(q.Names) > 0 {
 		k.readNamed(&p, q.Names)
 	} else if k.head.count > 0 {
-		k.readRange(&p, q.Prefix, q.After)
+		k.readRange(&p, q)
 	}
 
 	if p.isCut && !isPaged {
@@ -65,19 +66,31 @@ func (k *key) readNamed(p *page, names []string) {
 	}
 }
 
-func (k *key) readRange(p *page, prefix, after string) {
-	selected := k.valueName(prefix)
-	from := selected
-	if after > prefix {
-		from = k.valueName(after)
-	}
+// pastNames sorts after every name, because names are UTF-8.
+const pastNames = "\xff"
 
-	nameAt := len(selected) - len(prefix)
-	k.shard.ScanLazily(from, selected, func(entry string, value LazyValue) bool {
+func (k *key) readRange(p *page, q durablekeys.Query) {
+	selected := k.valueName(q.Prefix)
+	nameAt := len(selected) - len(q.Prefix)
+	before := cmp.Or(q.Before, pastNames)
+	visit := func(entry string, value LazyValue) bool {
 		name := entry[nameAt:]
-		if name != after && p.fits(name, value.Size()) {
+		if name < q.After || name >= before {
+			return false
+		}
+
+		if name != q.After && p.fits(name, value.Size()) {
 			p.add(name, value.Read())
 		}
 		return !p.isCut
-	})
+	}
+
+	switch {
+	case q.IsReverse:
+		k.shard.ScanBackward(k.valueName(min(before, q.Prefix+pastNames)), selected, visit)
+	case q.After > q.Prefix:
+		k.shard.ScanLazily(k.valueName(q.After), selected, visit)
+	default:
+		k.shard.ScanLazily(selected, selected, visit)
+	}
 }

@@ -36,6 +36,9 @@ const (
 
 	// ListBacklogs walks the whole shard of its key. It needs feature level 17.
 	ListBacklogs
+
+	// ReadIndex has no key. The store carries it out in several shards, from feature level 17.
+	ReadIndex
 )
 
 // Request is one step on a key, which is named beside it.
@@ -62,6 +65,8 @@ type Request struct {
 	// Released, of SettleReleases, is the response to the last one. The first has at most To.
 	Released ReleasePage
 	Walk     *Walk // of Measure, DropResponses and ListBacklogs
+
+	Index *IndexRead // of ReadIndex
 }
 
 // IsFenced reports whether only the key's owner may make the request.
@@ -69,7 +74,9 @@ func (r *Request) IsFenced() bool { return r.Op == Read || r.Op == Write }
 
 // Reads reports whether the request changes nothing. ListBacklogs reads the newest entries as an owner does, because only
 // that scan passes the deletions of finished tasks in bounded time.
-func (r *Request) Reads() bool { return r.Op == Read || r.Op == ListBacklogs || r.Inspects() }
+func (r *Request) Reads() bool {
+	return r.Op == Read || r.Op == ListBacklogs || r.Op == ReadIndex || r.Inspects()
+}
 
 // Inspects reports whether the request is an operator's read, on which no write depends.
 func (r *Request) Inspects() bool {
@@ -92,6 +99,8 @@ func checkQuery(q durablekeys.Query) error {
 		return fsm.Errorf(fsm.Invalid, "", "", "the limit must not be negative")
 	case len(q.Prefix) > durablekeys.MaxName || len(q.After) > durablekeys.MaxName:
 		return fsm.Errorf(fsm.Invalid, "", "", "prefix and after may have at most %d bytes, as a name may", durablekeys.MaxName)
+	case len(q.Before) > durablekeys.MaxName:
+		return fsm.Errorf(fsm.Invalid, "", "", "before may have at most %d bytes, as a name may", durablekeys.MaxName)
 	}
 
 	for _, name := range q.Names {

@@ -52,6 +52,8 @@ func (r *Request) Append(b []byte) []byte {
 		b = r.Walk.append(b)
 	case ListBacklogs:
 		b = appendNumbers(r.Walk.append(b), uint64(r.Query.Limit))
+	case ReadIndex:
+		b = r.Index.append(b)
 	case Ring:
 	}
 	return b
@@ -115,6 +117,8 @@ func DecodeRequest(b []byte) (*Request, error) {
 		r.Walk = readWalk(&in)
 	case ListBacklogs:
 		r.Walk, r.Query.Limit = readWalk(&in), int(in.Uint())
+	case ReadIndex:
+		r.Index = decodeIndexRead(&in)
 	case Ring:
 	default:
 		in.Bad = true

@@ -20,7 +20,8 @@ import (
 // measures only the client, the runner and the history.
 type instantNode struct {
 	*fsmtest.Cluster
-	runner *turns.Runner
+	durablekeys.IndexReader // which no turn calls
+	runner                  *turns.Runner
 }
 
 func (n *instantNode) StrongState(context.Context) (*fsm.State, error) { return n.State(), nil }
@@ -41,20 +42,21 @@ func (n *instantNode) SendTurn(_ context.Context, run *durablekeys.Run) error {
 
 type emptyShard struct{}
 
-func (emptyShard) Get(string) (string, bool)                                      { return "", false }
-func (emptyShard) Scan(_, _ string, _ func(_, _ string) bool)                     {}
-func (emptyShard) ScanLazily(_, _ string, _ func(string, entries.LazyValue) bool) {}
-func (emptyShard) Compare(string, []byte) (size int, exists, isEqual bool)        { return 0, false, false }
-func (emptyShard) Put(_, _ string)                                                {}
-func (emptyShard) PutUntil(_, _ string, _ int64)                                  {}
-func (emptyShard) Delete(string)                                                  {}
-func (emptyShard) ClockOffset() (none clockoffset.Offset)                         { return none }
-func (emptyShard) KeepsReceipts() bool                                            { return true }
-func (emptyShard) ReceiptLimit() int                                              { return 0 }
-func (emptyShard) IsFull() bool                                                   { return false }
-func (emptyShard) Lead() turns.Lead                                               { return turns.Lead{} }
-func (emptyShard) KeepLead() func()                                               { return func() {} }
-func (emptyShard) Wait(context.Context) error                                     { return nil }
+func (emptyShard) Get(string) (string, bool)                                        { return "", false }
+func (emptyShard) Scan(_, _ string, _ func(_, _ string) bool)                       {}
+func (emptyShard) ScanLazily(_, _ string, _ func(string, entries.LazyValue) bool)   {}
+func (emptyShard) ScanBackward(_, _ string, _ func(string, entries.LazyValue) bool) {}
+func (emptyShard) Compare(string, []byte) (size int, exists, isEqual bool)          { return 0, false, false }
+func (emptyShard) Put(_, _ string)                                                  {}
+func (emptyShard) PutUntil(_, _ string, _ int64)                                    {}
+func (emptyShard) Delete(string)                                                    {}
+func (emptyShard) ClockOffset() (none clockoffset.Offset)                           { return none }
+func (emptyShard) KeepsReceipts() bool                                              { return true }
+func (emptyShard) ReceiptLimit() int                                                { return 0 }
+func (emptyShard) IsFull() bool                                                     { return false }
+func (emptyShard) Lead() turns.Lead                                                 { return turns.Lead{} }
+func (emptyShard) KeepLead() func()                                                 { return func() {} }
+func (emptyShard) Wait(context.Context) error                                       { return nil }
 
 // BenchmarkTurn gives each turn a new key, so that a full history evicts a key for each.
 func BenchmarkTurn(b *testing.B) {

@@ -15,10 +15,12 @@ import (
 type Read struct {
 	// Values selects values of the turn's own key.
 	Values *durablekeys.Query
+	// Index selects entries of one of the group's indexes.
+	Index *durablekeys.IndexQuery
 }
 
 // readMembers are those of all kinds, because a typed language has one type for them.
-var readMembers = []string{"names", "prefix", "after", "limit"}
+var readMembers = []string{"names", "prefix", "after", "before", "reverse", "limit", "index", "from", "count", "sum"}
 
 // readRead reads the member read of a reply, whose whole JSON is text.
 func (r *Reply) readRead(reply object, text []byte) error {
@@ -32,6 +34,8 @@ func (r *Reply) readRead(reply object, text []byte) error {
 
 	var read Read
 	switch {
+	case isIndexRead(o):
+		read.Index, err = parseIndexRead(o)
 	default:
 		read.Values, err = parseValuesRead(o, text)
 	}
@@ -47,20 +51,22 @@ const noName = "\xff"
 // parseValuesRead returns the values that a read selects, or nil if it is not set. text is the whole reply.
 func parseValuesRead(o object, text []byte) (*durablekeys.Query, error) {
 	var q durablekeys.Query
-	var prefixErr, afterErr, limitErr error
+	var prefixErr, afterErr, beforeErr, reverseErr, limitErr error
 	q.Prefix, prefixErr = o.text("prefix")
 	q.After, afterErr = o.text("after")
+	q.Before, beforeErr = o.text("before")
+	q.IsReverse, reverseErr = o.flag("reverse")
 	q.Limit, limitErr = o.integer("limit", durablekeys.MaxReadValues)
-	if err := cmp.Or(prefixErr, afterErr, limitErr); err != nil {
+	if err := cmp.Or(prefixErr, afterErr, beforeErr, reverseErr, limitErr); err != nil {
 		return nil, fmt.Errorf("in read, %w", err)
 	}
 
 	if o["names"] != nil && json.Unmarshal(o["names"], &q.Names) != nil {
 		return nil, errors.New("in read, names must be a list of strings")
 	}
-	isRange := q.Prefix != "" || q.After != "" || q.Limit != 0
+	isRange := q.Prefix != "" || q.After != "" || q.Before != "" || q.IsReverse || q.Limit != 0
 	if len(q.Names) > 0 && isRange {
-		return nil, errors.New("read cannot combine names with prefix, after or limit")
+		return nil, errors.New("read cannot combine names with prefix, after, before, reverse or limit")
 	}
 
 	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list

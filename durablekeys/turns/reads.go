@@ -26,6 +26,8 @@ func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read
 	case read.Values != nil:
 		t.reads.queries = append(t.reads.queries, *read.Values)
 		return nil
+	case read.Index != nil:
+		result, err = t.readIndex(ctx, read.Index)
 	}
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/fsm"
@@ -37,6 +38,7 @@ type Store interface {
 	// Apply runs a step under the lock of its key's shard, and does not wait for the commit. It never forwards the step: the
 	// error has the kind NotLeader if this node cannot serve the shard now. After an error nothing has changed, and Pending may be nil.
 	Apply(ctx context.Context, step *Step) (Pending, error)
+	durablekeys.IndexReader
 }
 
 // Step is one transaction on the newest entries of a key's shard.

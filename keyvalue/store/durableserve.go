@@ -22,6 +22,11 @@ var errOldState = errors.New("the state may be older than the request")
 // begin is [engine.begin] for a durable key. An unknown epoch gets a second try with the newest state.
 func (d durableServer) begin(ctx context.Context, s *shard, b *begun) {
 	r := b.request
+	if read, is := r.hooked.(*entries.Request); is && read.Op == entries.ReadIndex {
+		b.reply = d.readIndex(ctx, r.listed, read.Index)
+		return
+	}
+
 	r.hasNewestState = false
 	if d.try(ctx, s, b); b.err != errOldState {
 		return

@@ -6,6 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/clockoffset"
+	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
 // durableTx implements [entries.Shard]. It reads the newest entries, and the response waits until they are committed. So a
@@ -58,6 +59,15 @@ func (t durableTx) ScanLazily(from, prefix string, yield func(name string, value
 		value.item = i
 		return yield(i.Key, value)
 	})
+}
+
+func (t durableTx) ScanBackward(before, prefix string, yield func(name string, value entries.LazyValue) bool) {
+	value := &lazyValue{tx: t.tx}
+	span := logged.Span{From: prefix, Before: before, IsReverse: true}
+	t.tx.noteRead(t.shard.Items().ScanNewestSpan(span, func(i item) bool {
+		value.item = i
+		return yield(i.Key, value) && !t.tx.loads.IsSaturated()
+	}))
 }
 
 func (t durableTx) scan(from, prefix string, yield func(item) bool) {

@@ -25,17 +25,25 @@ const (
 	opChange
 	// opDurable is a step on a durable key, which the [hook] carries out. Its key is the name of the head.
 	opDurable
-	// opStep is a step of a turn. It has the same key, and never leaves its node.
+	// opSurvey is a read of several shards, which the [hook] carries out. It needs feature level 17.
+	opSurvey
+	// opStep is a step of a turn. Its key is the name of the head too, and it never leaves its node.
 	opStep
 )
 
-// request goes to the leader of a shard; a list goes to the leader of several.
+// hasShards reports whether a request lists several shards.
+func (op operation) hasShards() bool { return op == opList || op == opSurvey }
+
+// isHooked reports whether a request between nodes ends with one for the [hook].
+func (op operation) isHooked() bool { return op == opDurable || op == opSurvey }
+
+// request goes to the leader of a shard; a list or a survey goes to the leader of several.
 type request struct {
 	op         operation
 	keyspace   uint64
 	shards     []int // the number of its shard, which only the sender knows
 	id         replica.ID
-	listed     []replica.ID // the shards of a list
+	listed     []replica.ID // the shards of a list or a survey
 	among      int          // how many shards the keyspace must still have when the request is sent; 0 for any number
 	generation uint64       // that it must still have, unless among is 0
 	key        string       // of a list: a prefix
@@ -51,7 +59,7 @@ type request struct {
 	node  string // to which it goes in this round
 	// isForwarded says that another node has sent it.
 	isForwarded bool
-	// hooked is the request of opDurable or opStep. hasNewestState says that its leader has caught up with the cluster for it.
+	// hooked is the request of opDurable, opSurvey or opStep. hasNewestState says that its leader has caught up with the cluster for it.
 	hooked         hookedRequest
 	hasNewestState bool
 	// isFollowed says that another write to its key is about to come; see [linger].
@@ -147,7 +155,7 @@ func appendRequest(b []byte, r *request) []byte {
 		bound = uint64(r.limit)
 	}
 	ids := r.listed
-	if r.op != opList {
+	if !r.op.hasShards() {
 		ids = []replica.ID{r.id}
 	}
 	for _, n := range []uint64{r.keyspace, uint64(r.ttl), bound, uint64(len(ids))} {
@@ -157,7 +165,7 @@ func appendRequest(b []byte, r *request) []byte {
 		b = binary.AppendUvarint(b, id.Place())
 	}
 	b = replica.AppendText(replica.AppendText(replica.AppendText(b, r.key), r.after), r.value)
-	if r.op == opDurable {
+	if r.op.isHooked() {
 		return r.hooked.Append(b)
 	}
 	if r.condition != nil {
@@ -181,18 +189,18 @@ func readRequest(b []byte, h hook) (*request, error) {
 	shards := in.Uint()
 	for n := shards; n > 0 && !in.Bad; n-- {
 		r.id = replica.IDAt(r.keyspace, in.Uint())
-		if r.op == opList {
+		if r.op.hasShards() {
 			r.listed = append(r.listed, r.id)
 		}
 	}
 	r.key, r.after, r.value = string(in.Bytes()), string(in.Bytes()), string(in.Bytes())
 	var err error
-	if r.op == opDurable {
+	if r.op.isHooked() {
 		r.hooked, err = h.decode(in.B)
 	} else if !in.Bad && len(in.B) > 0 {
 		r.condition = new(in.Uint())
 	}
-	if in.Bad || err != nil || shards == 0 || r.op < opGet || r.op > opDurable {
+	if in.Bad || err != nil || shards == 0 || r.op < opGet || r.op > opSurvey {
 		return nil, errors.New("cannot decode request")
 	}
 	return r, nil

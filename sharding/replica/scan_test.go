@@ -3,6 +3,7 @@ package replica_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,6 +34,43 @@ func TestAScanRestsOnTheDeletionsThatItPasses(t *testing.T) {
 	for _, key := range []string{"a/0500", "a/last"} {
 		if deletion := r.PutNext(&replica.Entry{Key: key, Deleted: true}, false); scan() != deletion {
 			t.Errorf("the scan does not rest on the deletion of %s", key)
+		}
+	}
+}
+
+func TestASpanRestsOnThePendingChangesThatItHasPassed(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		pending   replica.Entry
+		isReverse bool
+		want      string
+		rests     bool
+		count     int
+	}{
+		{"before the span", replica.Entry{Key: "a"}, false, "b d", false, 3},
+		{"at its end", replica.Entry{Key: "g"}, true, "f d", false, 3},
+		{"a value", replica.Entry{Key: "c"}, false, "b c", true, 4},
+		{"a value that is not reached", replica.Entry{Key: "c"}, true, "f d", false, 4},
+		{"a deletion", replica.Entry{Key: "f", Deleted: true}, true, "d b", true, 2},
+		{"a deletion that is not reached", replica.Entry{Key: "f", Deleted: true}, false, "b d", false, 2},
+	} {
+		r := replica.New(replica.ID{}, nil, replica.Limits{})
+		for _, key := range []string{"0", "b", "d", "f", "h"} {
+			r.PutNext(&replica.Entry{Key: key}, true)
+		}
+		pending := r.PutNext(&c.pending, false)
+
+		var keys []string
+		span := logged.Span{From: "b", Before: "g", IsReverse: c.isReverse}
+		restsOn := r.Items().ScanNewestSpan(span, func(i logged.Item) bool {
+			keys = append(keys, i.Key)
+			return len(keys) < 2
+		})
+		if got := strings.Join(keys, " "); got != c.want || (restsOn == uint64(pending)) != c.rests {
+			t.Errorf("%s: got %q, which rests on %d; the pending entry is %d", c.name, got, restsOn, pending)
+		}
+		if count, restsOn := r.CountSpan(span); count != c.count || (restsOn == pending) != span.Has(c.pending.Key) {
+			t.Errorf("%s: got the count %d, which rests on %d; the pending entry is %d", c.name, count, restsOn, pending)
 		}
 	}
 }
@@ -132,6 +170,10 @@ func (turnShard) KeepsReceipts() bool { return true }
 
 func (s turnShard) Compare(name string, value []byte) (int, bool, bool) {
 	return plainshard.Compare(s, name, value)
+}
+
+func (s turnShard) ScanBackward(before, prefix string, yield func(string, entries.LazyValue) bool) {
+	plainshard.ScanBackward(s, before, prefix, yield)
 }
 
 func (s turnShard) ScanLazily(from, prefix string, yield func(string, entries.LazyValue) bool) {

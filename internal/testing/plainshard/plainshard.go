@@ -2,7 +2,11 @@
 // in memory.
 package plainshard
 
-import "github.com/pacelinehq/paceline/durablekeys/entries"
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+)
 
 // Compare implements that method.
 func Compare(s entries.Shard, name string, value []byte) (size int, exists, isEqual bool) {
@@ -13,6 +17,23 @@ func Compare(s entries.Shard, name string, value []byte) (size int, exists, isEq
 // ScanLazily implements that method. expiries may be nil.
 func ScanLazily(s entries.Shard, expiries map[string]int64, from, prefix string, yield func(string, entries.LazyValue) bool) {
 	s.Scan(from, prefix, func(name, value string) bool { return yield(name, plainValue{value, expiries[name]}) })
+}
+
+// ScanBackward implements that method.
+func ScanBackward(s entries.Shard, before, prefix string, yield func(string, entries.LazyValue) bool) {
+	var names, values []string
+	s.Scan(prefix, prefix, func(name, value string) bool {
+		if name < before {
+			names, values = append(names, name), append(values, value)
+		}
+		return name < before
+	})
+
+	for n, name := range slices.Backward(names) {
+		if !yield(name, plainValue{text: values[n]}) {
+			return
+		}
+	}
 }
 
 type plainValue struct {

@@ -1,0 +1,29 @@
+package turns
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// readIndex returns the result of a read of an index. A reply cannot name a group for it, so only a group's own turns read its indexes.
+func (t *turn) readIndex(ctx context.Context, q *durablekeys.IndexQuery) ([]byte, error) {
+	page, err := t.cfg.Store.ReadIndex(ctx, t.group, *q)
+	if err != nil {
+		return nil, interrupted(ctx, t.blameIndexRead(q.Index, err))
+	}
+	return turnjson.IndexResult(q, page), nil
+}
+
+// blameIndexRead returns the error of a turn whose read of an index has failed.
+func (t *turn) blameIndexRead(index string, err error) error {
+	switch kind := fsm.KindOf(err); {
+	case kind == fsm.Invalid && t.kind() == "": // the reply was checked but for its cursor, which a client has sent
+		return err
+	case kind == fsm.Invalid, kind == fsm.Conflict, kind == fsm.TooLarge:
+		return fsm.Errorf(durablekeys.BadReply, "", "", "the program's read of index %s has failed: %s", index, durablekeys.MessageOf(err))
+	}
+	return fsm.Errorf(fsm.Unavailable, "", "", "index %s cannot be read, because a shard of the group's keys is not available", index) // the cause may name nodes
+}
