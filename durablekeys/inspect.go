@@ -83,7 +83,7 @@ type Counts struct {
 	// Receipts and MessageBytes are about the memory of those entries.
 	Receipts     Size `json:"receipts,omitzero"`
 	MessageBytes int  `json:"messageBytes,omitempty"`
-	// IndexEntries are those of all indexes. Their bytes include the keys' lists of their entries.
+	// IndexEntries are those of all indexes. Their bytes leave out the keys' lists of their entries.
 	IndexEntries Size `json:"indexEntries,omitzero"`
 }
 

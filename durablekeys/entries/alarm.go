@@ -160,6 +160,6 @@ func (k *key) settle(o Outcome) error {
 
 func describeAlarm(shard Searchable, k *key, d Due) Due {
 	stored, _ := shard.Get(k.name)
-	h, _ := parseHead([]byte(stored))
+	h, _ := decodeHead(stored)
 	return d.with(h.alarm.Tries)
 }

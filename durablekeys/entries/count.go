@@ -15,9 +15,11 @@ type Countable interface {
 	Count(from, to string) int
 	// Bytes returns about how much memory those entries take.
 	Bytes(from, to string) int
+	// ResidentBytes is Bytes for entries that never stay on the disk. It need not visit each.
+	ResidentBytes(from, to string) int
 }
 
-// Count counts a shard's keys, receipts, waiting messages, late alarms and pauses by the names of their entries.
+// Count counts a shard's keys, receipts, waiting messages, late alarms, pauses and index entries by the names of their entries.
 func Count(shard Countable, now time.Time) durablekeys.Counts {
 	countKind := func(kind string) int { return shard.Count(kind+"{", kind+"|") } // "|" follows "{"
 	measureKind := func(kind string) int { return shard.Bytes(kind+"{", kind+"|") }
@@ -32,6 +34,7 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 
 		Receipts:     durablekeys.Size{Count: countKind(receiptKind) + countKind(receivedKind), Bytes: measureKind(receiptKind) + measureKind(receivedKind)},
 		MessageBytes: measureKind(messageKind),
+		IndexEntries: durablekeys.Size{Count: shard.Count(FirstIndexEntry, AfterIndexEntries), Bytes: shard.ResidentBytes(FirstIndexEntry, AfterIndexEntries)},
 	}
 }
 
@@ -43,7 +46,7 @@ func countEmptiedHeads(shard Countable) (count int) {
 
 	shard.Scan(cleanupKind+"{", cleanupKind+"{", func(name, _ string) bool {
 		stored, _ := shard.Get(headKind + name[len(cleanupKind):])
-		if h, err := parseHead([]byte(stored)); err == nil && h.isEmpty() {
+		if h, err := decodeHead(stored); err == nil && h.isEmpty() {
 			count++
 		}
 		return true

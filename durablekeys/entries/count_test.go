@@ -20,6 +20,8 @@ func (s *shard) Count(from, to string) (count int) {
 // Bytes takes each entry for one byte.
 func (s *shard) Bytes(from, to string) int { return s.Count(from, to) }
 
+func (s *shard) ResidentBytes(from, to string) int { return s.Bytes(from, to) }
+
 func TestCountTellsKeysFromEntries(t *testing.T) {
 	s := newShard(t)
 	s.mustTake(entries.Turn{Key: "values\xff"}, sets("1", "a", "b", "c"))

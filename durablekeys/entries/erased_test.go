@@ -58,7 +58,7 @@ func shardWithEveryKind(t *testing.T) *shard {
 	s.mustRepair(durablekeys.Repair{Key: erasedKey, Action: durablekeys.Delete})
 	s.sweep(erasedKey, 1<<40)
 
-	e := sets(`"secret"`, "secret-name")
+	e := effectsOf(t, `{"values": {"secret-name": "secret"}, "index": {"a": [{"at": ["secret"]}, {"at": ["secret%0300d"], "body": "secret"}]}}`, 0)
 	e.Alarm = &durablekeys.AlarmChange{At: s.now.Add(time.Hour)}
 	e.Tasks = []durablekeys.Task{{Name: "secret", JSON: []byte(`"secret"`), Timeout: time.Minute, Attempts: 1}}
 	if _, err := s.take(entries.Turn{Key: erasedKey, Cause: &paymentReceipt, Process: &entries.Process{}}, e, "HTTP/1.1 201 Created\r\n\r\nsecret"); err != nil {
@@ -118,7 +118,7 @@ func (s *shard) kindsOf(tag string) (kinds string) {
 
 func TestARestoreDropsWhatAnErasedKeyHad(t *testing.T) {
 	saved := shardWithEveryKind(t)
-	if kinds := string(slices.Compact([]byte(saved.kindsOf(erasedKey)))); kinds != "adefghijklmnopqrtuvwx" {
+	if kinds := string(slices.Compact([]byte(saved.kindsOf(erasedKey)))); kinds != "adefghijklmnopqrtuvwxz" {
 		t.Fatalf("the saved key has the kinds %s", kinds)
 	}
 

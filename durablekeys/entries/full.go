@@ -1,7 +1,7 @@
 package entries
 
 // What a full store accepts of a turn (ADR 129). The store cannot decide that from the turn's writes, because the sender
-// deletes the message later, often in another shard. Receipts, heads and indexes are bookkeeping, and do not count.
+// deletes the message later, often in another shard. Receipts, heads and positions are bookkeeping, and do not count.
 
 // Exchange says whether the turn of a message or an alarm replaces what it consumes with messages or an alarm, and stores no
 // more than it frees. Such turns can follow each other for ever, so a store accepts them only while it has some capacity left.
@@ -18,6 +18,7 @@ const (
 )
 
 // balance is how much more a turn stores than it and its message free. An item is a value, a message or an alarm.
+// An index entry counts as a value.
 type balance struct{ values, messages, alarms, bytes int }
 
 func (b balance) isEven() bool { return b.values+b.messages+b.alarms <= 0 && b.bytes <= 0 }
@@ -38,6 +39,8 @@ func (t *Turn) balanceOf(k *key, e *Effects) balance {
 	count, bytes := e.scheduled()
 	b := balance{values: k.head.count - k.was.count, messages: count, bytes: k.head.bytes - k.was.bytes + bytes}
 	b.alarms = k.head.alarms() - k.was.alarms()
+	b.values += k.indexGrowth.count
+	b.bytes += k.indexGrowth.bytes
 
 	if cause, isStored := t.Cause.(storedCause); isStored {
 		b.messages--

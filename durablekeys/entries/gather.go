@@ -25,13 +25,14 @@ type gathered struct {
 	pairs    map[ReceiverID]string
 	messages map[string]string // by what follows their hash tag
 	tasks    int
+	index    map[string]string // the bodies by the entries' names; nil for none
 }
 
 // Add notes an entry that is not deleted.
 func (g *Gatherer) Add(name, value string) {
 	key, rest, isValid := splitName(name)
 	kind, _, _ := strings.Cut(name, "{")
-	isContent := slices.Contains([]string{headKind, valueKind, laterValueKind, pairKind, messageKind, taskKind}, kind)
+	isContent := IsIndexEntry(name) || slices.Contains([]string{headKind, valueKind, laterValueKind, pairKind, messageKind, taskKind}, kind)
 	if !isValid || !isContent || (g.Selects != nil && !g.Selects(key)) {
 		return
 	}
@@ -51,6 +52,11 @@ func (g *Gatherer) Add(name, value string) {
 		k.messages[rest] = value
 	case taskKind:
 		k.tasks++
+	default:
+		if k.index == nil {
+			k.index = map[string]string{}
+		}
+		k.index[name] = value
 	}
 }
 
@@ -85,7 +91,7 @@ func (g *Gatherer) Flush(take func(*durablekeys.Whole) error) error {
 func (g *gathered) assemble(name string) (_ *durablekeys.Whole, err error) {
 	var h head
 	if g.head != "" {
-		if h, err = parseHead([]byte(g.head)); err != nil {
+		if h, err = decodeHead(g.head); err != nil {
 			return nil, err
 		}
 	}
@@ -96,6 +102,14 @@ func (g *gathered) assemble(name string) (_ *durablekeys.Whole, err error) {
 		return nil, fsm.Errorf(fsm.Conflict, "key", name, "is damaged: it has %d values, but its head counts %d", len(w.Values), h.count)
 	}
 	slices.SortFunc(w.Values, func(a, b durablekeys.Value) int { return cmp.Compare(a.Name, b.Name) })
+
+	for _, entry := range slices.Sorted(maps.Keys(g.index)) {
+		e, err := ParseIndexEntry(entry, g.index[entry])
+		if err != nil {
+			return nil, err
+		}
+		w.Index = append(w.Index, e)
+	}
 
 	for _, rest := range slices.Sorted(maps.Keys(g.messages)) {
 		id, at := splitMessageName(rest)

@@ -57,7 +57,7 @@ func (c *Current) NameOf(entry string) string {
 
 	end := max(len(kind), strings.IndexByte(entry, '}')+1)
 	if tag := entry[len(kind):end]; tag != c.tag {
-		h, _ := parseHead([]byte(c.Get(headKind + tag))) // a key without a head has generation 0
+		h, _ := decodeHead(c.Get(headKind + tag)) // a key without a head has generation 0
 		c.tag, c.generation = tag, h.generation
 	}
 

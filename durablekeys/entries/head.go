@@ -15,6 +15,8 @@ type head struct {
 	count, bytes int
 	alarm        alarm
 	generation   uint64 // of its values
+	// list locates the key's index entries, or is listIsApart. It is "" without entries, and changes only with them.
+	list string
 }
 
 // alarm is [durablekeys.Alarm] with its times in milliseconds.
@@ -42,6 +44,9 @@ const (
 	turnIDFormat = 3
 	turnIDSize   = len(turnID{})
 	maxHeadSize  = headSize + alarmSize + extraSize + turnIDSize
+	// The stored head of a key with index entries, from feature level 17, begins with listFormat, a byte with the length of
+	// its list, and that list. One of the other formats follows.
+	listFormat = 4
 )
 
 // The bits of an alarm's last byte.
@@ -54,6 +59,31 @@ var order = binary.BigEndian
 
 func (h head) isEmpty() bool { return h.count == 0 && h.alarm.id == 0 }
 
+// encode returns the head as it is stored.
+func (h head) encode() string {
+	var spare [maxHeadSize]byte
+	fields := h.append(spare[:0])
+	if h.list == "" {
+		return string(fields)
+	}
+	return string([]byte{listFormat, byte(len(h.list))}) + h.list + string(fields)
+}
+
+// decodeHead is the inverse of [head.encode].
+func decodeHead(stored string) (head, error) {
+	list := ""
+	if len(stored) > 1 && stored[0] == listFormat {
+		end := min(len(stored), 2+int(stored[1]))
+		list, stored = stored[2:end], stored[end:]
+	}
+
+	var b [maxHeadSize + 1]byte
+	h, err := parseHead(b[:copy(b[:], stored)])
+	h.list = list
+	return h, err
+}
+
+// append appends the head without its list.
 func (h head) append(b []byte) []byte {
 	switch {
 	case !h.alarm.turn.isZero():
@@ -106,6 +136,7 @@ func appendFlag(b []byte, isSet bool) []byte {
 	return append(b, 0)
 }
 
+// parseHead is the inverse of [head.append].
 func parseHead(b []byte) (head, error) {
 	var turn turnID
 	hasTurnID := len(b) == maxHeadSize && b[0] == turnIDFormat
@@ -154,7 +185,7 @@ func (h head) summary(key string) durablekeys.Summary {
 // Summarize decodes the entry of a head.
 func Summarize(name string, value []byte) (durablekeys.Summary, error) {
 	key, isName := keyIn(name)
-	h, err := parseHead(value)
+	h, err := decodeHead(string(value))
 	if !isName || err != nil {
 		return durablekeys.Summary{}, errDamaged()
 	}

@@ -53,6 +53,7 @@ var (
 // EncodeAt encodes a list in valid JSON. nil and the empty list give "". An error continues a sentence that begins with the
 // name of the list, and quotes no element.
 func EncodeAt(list []byte) (At, error) {
+	list = bytes.TrimSpace(list)
 	if len(list) == 0 {
 		return "", nil
 	}

@@ -20,6 +20,9 @@ const (
 	AfterIndexEntries = indexKind + "{" // above all characters of an index's name
 )
 
+// IsIndexEntry reports whether a name is that of an index entry.
+func IsIndexEntry(name string) bool { return name >= FirstIndexEntry && name < AfterIndexEntries }
+
 // CheckIndexName refuses a text that cannot be the name of an index.
 func CheckIndexName(index string) error {
 	isForeign := func(r rune) bool {
@@ -29,7 +32,7 @@ func CheckIndexName(index string) error {
 	}
 
 	if index == "" || len(index) > durablekeys.MaxIndexName || strings.ContainsFunc(index, isForeign) {
-		return fmt.Errorf("%.40q is not the name of an index, which has 1 to %d of the characters A-Z a-z 0-9 - _ .", index, durablekeys.MaxIndexName)
+		return fmt.Errorf("%.40q is not the name of an index, which has 1 to %d ASCII letters, digits, hyphens, underscores and dots", index, durablekeys.MaxIndexName)
 	}
 	return nil
 }
@@ -51,17 +54,17 @@ const afterElements = string(rune(stringType + 1))
 
 // IndexEntryName returns the name under which a key's entry is stored.
 func IndexEntryName(index string, at At, key string) string {
-	return indexKind + string(locate(index, at)) + tagOf(HeadName(key))
+	return indexKind + locate(index, at) + tagOf(HeadName(key))
 }
 
 // location is the part of an index entry's name between its kind and its hash tag.
-type location string
+type location = string
 
-func locate(index string, at At) location { return location(index + lowEnd + string(at) + lowEnd) }
+func locate(index string, at At) location { return index + lowEnd + string(at) + lowEnd }
 
-// index returns the name of the location's index.
-func (l location) index() string {
-	index, _, _ := strings.Cut(string(l), lowEnd)
+// indexOf returns the name of a location's index.
+func indexOf(l location) string {
+	index, _, _ := strings.Cut(l, lowEnd)
 	return index
 }
 

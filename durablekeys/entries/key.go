@@ -63,6 +63,8 @@ type key struct {
 	result    Result
 	// alarmTurn is the turn ID for an alarm that the request sets.
 	alarmTurn turnID
+	// indexGrowth is that of the request's write.
+	indexGrowth indexGrowth
 }
 
 // Apply carries out a request that has passed [Request.Check], for the key whose head has a name. After an error, it has
@@ -97,7 +99,7 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	switch r.Op {
 	case Read, Inspect:
 		if err = k.read(r.Query); err == nil && r.Op == Inspect {
-			k.addDetails()
+			k.addDetails(r.Query)
 		}
 		return k.result, err
 	case Repair:
@@ -119,7 +121,7 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		err = k.settleReleases(r.Released)
 		return k.result, err
 	case Write:
-		err = k.write(r.Change)
+		err = k.write(r.Change, nil)
 	case Ring:
 		err = k.ring()
 	case Settle:
@@ -131,9 +133,14 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 }
 
 // addDetails adds what only operators see to the response of a read.
-func (k *key) addDetails() {
+func (k *key) addDetails(q durablekeys.Query) {
 	if k.isPaused() {
 		markPaused(k.result.Response)
+	}
+	if k.head.list != "" && q.After == "" {
+		start := len(k.result.Response)
+		k.result.Response = appendIndexEntries(k.result.Response, k.readIndexEntries())
+		k.result.Response = appendCount(k.result.Response, indexFlag, len(k.result.Response)-start)
 	}
 
 	k.result.Response = appendCount(k.result.Response, tasksFlag, k.loadTaskCount().count)
@@ -145,8 +152,7 @@ func (k *key) addDetails() {
 func (k *key) load() (err error) {
 	var stored string
 	if stored, k.isStored = k.shard.Get(k.name); k.isStored {
-		var b [maxHeadSize + 1]byte
-		k.was, err = parseHead(b[:copy(b[:], stored)])
+		k.was, err = decodeHead(stored)
 	} else {
 		k.was.revision, err = k.floor()
 	}
@@ -175,8 +181,7 @@ func (k *key) save() error {
 			return err
 		}
 	} else {
-		var b [maxHeadSize]byte
-		k.shard.Put(k.name, string(k.head.append(b[:0])))
+		k.shard.Put(k.name, k.head.encode())
 	}
 
 	old, next := k.position(k.was.alarm), k.position(k.head.alarm)

@@ -24,6 +24,7 @@ var storedKinds = []storedKind{
 // Effects are what a turn changes.
 type Effects struct {
 	Values []durablekeys.Value
+	Index  *IndexChange // nil if it names no index
 	Alarm  *durablekeys.AlarmChange
 	Send   []durablekeys.Message
 	// Cancel has names of earlier tasks.
@@ -47,7 +48,7 @@ type Effects struct {
 
 // IsEmpty reports whether there are none.
 func (e *Effects) IsEmpty() bool {
-	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks() && !e.HasListeners()
+	return len(e.Values) == 0 && e.Index == nil && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks() && !e.HasListeners()
 }
 
 // schedule stores the work that a turn asks for, apart from its alarm.

@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"cmp"
 	"encoding/json"
 	"hash/crc32"
 	"math/rand/v2"
@@ -47,12 +48,27 @@ func CheckRepair(r *durablekeys.Repair) error {
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s cannot have part %d", r.Action, r.Part)
 	case r.Action != durablekeys.Replace && !r.Alarm.IsZero():
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s takes no alarm", r.Action)
+	case r.Action != durablekeys.Replace && len(r.Index) > 0:
+		return fsm.Errorf(fsm.Invalid, "", "", "the action %s takes no index entries", r.Action)
 	case r.ToGroup != "" && (r.To == "" || !fsm.ValidName(r.ToGroup)):
 		return fsm.Errorf(fsm.Invalid, "", "", "the receiver's group must be the name of a group, and needs the receiver's key")
 	case (r.To != "" && !isOfMessages) || (r.Message != "" && !takesID):
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s cannot select messages in this way", r.Action)
 	}
-	return checkPart(r.Values, !isReplacement)
+	return cmp.Or(checkPart(r.Values, !isReplacement), CheckIndexEntries(r.Index))
+}
+
+// CheckIndexEntries refuses entries that no program could have declared for one key.
+func CheckIndexEntries(list []durablekeys.IndexEntry) error {
+	isJSON := func(text []byte) bool { return len(text) == 0 || (json.Valid(text) && utf8.Valid(text)) }
+	for _, e := range list {
+		if !isJSON(e.At) || !isJSON(e.Body) {
+			return fsm.Errorf(fsm.Invalid, "", "", "in the index %.64q, at and body must be JSON in UTF-8", e.Index)
+		}
+	}
+
+	_, err := NewIndexChange(nil, list)
+	return err
 }
 
 func checkPart(values []durablekeys.Value, mayDelete bool) error {
@@ -95,6 +111,8 @@ type repair struct {
 	k        *key
 	cleanup  *cleanup
 	progress Progress
+	// index is nil unless the repair replaces the key.
+	index *IndexChange
 }
 
 var repairs = map[durablekeys.Action]func(*repair) error{
@@ -174,7 +192,7 @@ func (k *key) checkCondition(revision *uint64) error {
 }
 
 func (r *repair) write(values []durablekeys.Value, alarm *durablekeys.AlarmChange) error {
-	return r.k.write(durablekeys.Change{Revision: r.k.head.revision, Values: values, Alarm: alarm})
+	return r.k.write(durablekeys.Change{Revision: r.k.head.revision, Values: values, Alarm: alarm}, r.index)
 }
 
 func (r *repair) set() error { return r.write(r.Values, nil) }
@@ -217,7 +235,12 @@ func (r *repair) restore() error {
 	return r.replace()
 }
 
-func (r *repair) replace() error {
+func (r *repair) replace() (err error) {
+	if r.index, err = NewIndexChange(nil, r.Index); err != nil {
+		return err
+	}
+	r.index.isWhole = true
+
 	alarm := &durablekeys.AlarmChange{Cancel: r.Alarm.IsZero(), At: r.Alarm}
 	if r.Part == 0 && r.k.head.count <= durablekeys.MaxPartValues {
 		return r.write(append(r.deletions(), r.Values...), alarm)
@@ -231,8 +254,8 @@ func (r *repair) replace() error {
 
 	r.k.head.generation = u.generation
 	r.k.head.count, r.k.head.bytes = u.count, u.bytes
-	err := r.write(nil, alarm)
-	r.k.result.IsUpkeep = len(r.Values) == 0
+	err = r.write(nil, alarm)
+	r.k.result.IsUpkeep = len(r.Values) == 0 && !r.k.indexGrowth.stores
 	return err
 }
 

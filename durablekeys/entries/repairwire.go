@@ -23,10 +23,10 @@ func appendRepair(b []byte, r *durablekeys.Repair) []byte {
 	for _, v := range r.Values {
 		b = appendValue(b, v.Name, []byte(v.JSON))
 	}
-	if r.ToGroup != "" {
+	if r.ToGroup != "" || len(r.Index) > 0 {
 		b = replica.AppendText(b, r.ToGroup)
 	}
-	return b
+	return appendIndexEntries(b, r.Index)
 }
 
 func readRepair(in *replica.Reader) *durablekeys.Repair {
@@ -42,6 +42,7 @@ func readRepair(in *replica.Reader) *durablekeys.Repair {
 	if len(in.B) > 0 {
 		r.ToGroup = string(in.Bytes())
 	}
+	r.Index = readIndexEntries(in, "")
 	in.Bad = in.Bad || repairs[r.Action] == nil
 	return r
 }

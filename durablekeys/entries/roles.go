@@ -7,7 +7,7 @@ type Role int
 
 // The roles of entries.
 const (
-	// OtherRole is that of indexes, messages and receipts.
+	// OtherRole is that of positions, messages and receipts.
 	OtherRole Role = iota
 	// HeadRole is that of the entry which every write of a key's values or alarm replaces.
 	HeadRole
@@ -17,11 +17,17 @@ const (
 	FloorRole
 	// ClockRole is that of a [ReceiptClock]. It belongs to no key.
 	ClockRole
+	// IndexRole is that of a key's index entries. Such an entry's name includes its at.
+	IndexRole
 )
 
 // RoleOf returns the key in the name of an entry, and the entry's role.
 func RoleOf(name string) (key string, role Role) {
 	key, _, _ = splitName(name)
+	if IsIndexEntry(name) {
+		return key, IndexRole
+	}
+
 	switch kind, _, _ := strings.Cut(name, "{"); kind {
 	case headKind:
 		return key, HeadRole

@@ -258,8 +258,8 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 
 	k.alarmTurn = e.alarmTurn
 	change := durablekeys.Change{Revision: k.head.revision, Values: e.Values, Alarm: t.alarmChange(k, e.Alarm)}
-	if len(change.Values) > 0 || change.Alarm != nil {
-		if err := k.write(change); err != nil {
+	if len(change.Values) > 0 || change.Alarm != nil || e.Index != nil {
+		if err := k.write(change, e.Index); err != nil {
 			return Result{}, err
 		}
 	}

@@ -153,6 +153,24 @@ func readValue(in *replica.Reader) durablekeys.Value {
 	return v
 }
 
+// appendIndexEntries appends the entries of one key, without that key.
+func appendIndexEntries(b []byte, list []durablekeys.IndexEntry) []byte {
+	for _, e := range list {
+		b = replica.AppendText(b, []byte(e.At))
+		b = appendValue(b, e.Index, []byte(e.Body))
+	}
+	return b
+}
+
+// readIndexEntries reads the entries of a key up to the end. Their JSON is a part of the input.
+func readIndexEntries(in *replica.Reader, key string) (list []durablekeys.IndexEntry) {
+	for len(in.B) > 0 {
+		at, v := in.Bytes(), readValue(in)
+		list = append(list, durablekeys.IndexEntry{Index: v.Name, Key: key, At: at, Body: v.JSON})
+	}
+	return list
+}
+
 // newResponse begins a response: a byte of flags, and the head. The values follow, and are
 // expected to take some bytes.
 func newResponse(h head, expected int) []byte {
@@ -168,6 +186,8 @@ const (
 	// tasksFlag and listenersFlag say that the response ends with the key's numbers of those, in this order and in four bytes each.
 	tasksFlag
 	listenersFlag
+	// indexFlag says that the key's index entries come before those numbers, followed by their size in four bytes.
+	indexFlag
 )
 
 func markMore(response []byte) { response[0] |= moreFlag }
@@ -195,6 +215,12 @@ func DecodeResponse(key string, b []byte) (durablekeys.Details, error) {
 	}
 	if end := len(in.B) - 4; flags&tasksFlag != 0 && end >= 0 {
 		in.B, d.Tasks = in.B[:end], int(order.Uint32(in.B[end:]))
+	}
+	if end := len(in.B) - 4; flags&indexFlag != 0 && end >= 0 {
+		start := max(0, end-int(order.Uint32(in.B[end:])))
+		index := replica.Reader{B: in.B[start:end]}
+		d.Index = readIndexEntries(&index, key)
+		in.B, in.Bad = in.B[:start], in.Bad || index.Bad
 	}
 
 	for len(in.B) > 0 {

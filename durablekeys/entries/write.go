@@ -8,7 +8,8 @@ import (
 )
 
 // write raises the revision even if nothing else changes: an earlier write with an unknown outcome must not apply after it.
-func (k *key) write(c durablekeys.Change) error {
+// index may be nil.
+func (k *key) write(c durablekeys.Change, index *IndexChange) error {
 	if c.Revision != k.head.revision {
 		return fsm.Errorf(fsm.StaleRevision, "", "", "the key has revision %d, not %d: another write was first", k.head.revision, c.Revision).
 			WithHint("read the key again, and retry")
@@ -24,6 +25,10 @@ func (k *key) write(c durablekeys.Change) error {
 	if err := CheckSize(k.head.count, k.head.bytes); err != nil {
 		return err
 	}
+	edits, err := k.planIndex(edits, index)
+	if err != nil {
+		return err
+	}
 	if err := k.save(); err != nil {
 		return err
 	}
@@ -37,8 +42,8 @@ func (k *key) write(c durablekeys.Change) error {
 	}
 
 	setsAlarm := k.head.alarm.id != 0 && k.head.alarm.id != k.was.alarm.id
-	removes := k.head.count < k.was.count || (k.head.alarm.id == 0 && k.was.alarm.id != 0)
-	k.result.IsUpkeep = removes && !stores && !setsAlarm
+	removes := k.head.count < k.was.count || k.indexGrowth.count < 0 || (k.head.alarm.id == 0 && k.was.alarm.id != 0)
+	k.result.IsUpkeep = removes && !stores && !k.indexGrowth.stores && !setsAlarm
 	return nil
 }
 
@@ -61,7 +66,7 @@ func (k *key) isRespelled(name string, json []byte) bool {
 	return bytes.Equal(durablekeys.Shorten([]byte(old)), durablekeys.Shorten(json))
 }
 
-// edit is a change of a value's entry.
+// edit is a change of a stored entry.
 type edit struct {
 	name string
 	json []byte // nil for a deletion

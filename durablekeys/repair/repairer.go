@@ -118,6 +118,11 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 			return entries.Progress{}, err
 		}
 	}
+	if len(r.Index) > 0 {
+		if err := b.checkLevel("storing index entries", "leave them out"); err != nil {
+			return entries.Progress{}, err
+		}
+	}
 	if r.ToGroup == b.group {
 		r.ToGroup = ""
 	}

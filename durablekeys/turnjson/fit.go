@@ -20,7 +20,7 @@ func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 	case v.IsTooLarge && len(v.Pages) == 0:
 		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read of values")
 	case onlyReads && r.Changes(v):
-		return errors.New("it has values, an alarm, messages or frames, but a GET or HEAD cannot change anything; use POST")
+		return errors.New("it has values, index, an alarm, messages or frames, but a GET or HEAD cannot change anything; use POST")
 	case !v.IsTooLarge && !entries.FitsTurn(r.sizeAfter(v)):
 		return fmt.Errorf("the key would have more than %d values and folders, or %d bytes, outside its folders; give values names with a slash, such as items/17",
 			durablekeys.MaxReadValues, durablekeys.MaxRead)

@@ -40,7 +40,7 @@ type Reply struct {
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
 var (
-	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "retryAfter", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
+	replyMembers   = []string{"values", "index", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "retryAfter", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
 	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
 	// anyJSON are the members whose values are the program's own.
 	anyJSON = []string{"body", "result", "attachment"}
@@ -133,7 +133,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	r := &Reply{}
-	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readRead(o, text)); err != nil {
+	if err := cmp.Or(r.readValues(o), r.readIndex(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readRead(o, text)); err != nil {
 		return nil, err
 	}
 	hasResponse, err := r.readResponse(o, maxResponse)

@@ -44,9 +44,7 @@ func (durableHook) staysOnDisk(name string, length int) bool {
 	return length > maxResident && entries.MayStayOnDisk(name)
 }
 
-func (durableHook) needsInMemory(name string) bool {
-	return entries.HasKind(name) && !entries.MayStayOnDisk(name)
-}
+func (durableHook) needsInMemory(name string) bool { return entries.NeedsMemory(name) }
 
 func (durableHook) keyOf(name string) string {
 	if key, _ := entries.RoleOf(name); entries.MayStayOnDisk(name) && key != "" {

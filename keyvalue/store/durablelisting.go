@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// ReadDurableShard is [Store.ReadShard] for the heads and the values of the durable keys that have a prefix. They come in
+// ReadDurableShard is [Store.ReadShard] for the heads, values and index entries of the durable keys that have a prefix. They come in
 // the order of those keys, so a reader needs memory for one key only.
 func (s *Store) ReadDurableShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
 	return s.readPages(ctx, k, pageRequest{shard: shard, prefix: prefix, isByDurableKey: true}, take)
@@ -27,7 +27,7 @@ func (f frozenTable) listDurable(prefix string, now int64) listing {
 	var order []keyedIndex
 	for index := range all.count {
 		key, role := entries.RoleOf(all.at(index).Key)
-		if (role == entries.HeadRole || role == entries.ValueRole) && strings.HasPrefix(key, prefix) {
+		if (role == entries.HeadRole || role == entries.ValueRole || role == entries.IndexRole) && strings.HasPrefix(key, prefix) {
 			order = append(order, keyedIndex{key, index})
 		}
 	}

@@ -126,6 +126,8 @@ func (b bookkeeping) Count(from, to string) int { return b.shard.CountNewest(fro
 
 func (b bookkeeping) Bytes(from, to string) int { return b.shard.MeasureNewest(from, to) }
 
+func (b bookkeeping) ResidentBytes(from, to string) int { return b.shard.MeasureResident(from, to) }
+
 func residentValue(i item) string {
 	value, isInMemory := i.Value.Text()
 	if !isInMemory {

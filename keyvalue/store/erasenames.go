@@ -7,10 +7,10 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 )
 
-// The tombstone of a value has the value's name, and a pass writes tombstones again. So a forced pass waits until the sweep
-// has dropped them.
+// The tombstone of a value has the value's name, and that of an index entry has its at. A pass writes tombstones again, so a
+// forced pass waits until the sweep has dropped them.
 
-var errNamesAreKept = errors.New("it keeps the names of deleted values for 10 seconds, or for 10 minutes while a replica is missing")
+var errNamesAreKept = errors.New("it keeps the names of deleted values and index entries for 10 seconds, or for 10 minutes while a replica is missing")
 
 // timeSpan has the earliest and the latest of some times, in milliseconds. It is zero for none.
 type timeSpan struct{ oldest, newest int64 }
@@ -22,8 +22,8 @@ func (t *timeSpan) add(at int64) {
 	t.newest = max(t.newest, at)
 }
 
-// addDeletedNames adds the times of the shard's tombstones of values. It visits a bounded number of tombstones, and assumes
-// that the rest are of values too. The caller has the shard's lock.
+// addDeletedNames adds the times of the shard's tombstones of values and index entries. It visits a bounded number of
+// tombstones, and assumes that the rest are of those too. The caller has the shard's lock.
 func (s *shard) addDeletedNames(span *timeSpan, now time.Time) {
 	visited := 0
 	s.ScanTombstones(func(name string, at int64) bool {
@@ -34,7 +34,7 @@ func (s *shard) addDeletedNames(span *timeSpan, now time.Time) {
 			return false
 		}
 
-		if _, role := entries.RoleOf(name); role == entries.ValueRole {
+		if _, role := entries.RoleOf(name); role == entries.ValueRole || role == entries.IndexRole {
 			span.add(at)
 		}
 		return true

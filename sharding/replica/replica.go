@@ -351,9 +351,12 @@ func (r *Replica) Pending() (bytes int) { return r.table.pending }
 // may have expired.
 func (r *Replica) CountNewest(from, to string) int { return r.table.keys.Count(from, to) }
 
+// MeasureResident is [Replica.MeasureNewest] without the values that only the journal has.
+func (r *Replica) MeasureResident(from, to string) int { return r.table.keys.Measure(from, to) }
+
 // MeasureNewest returns about how much memory the values would take that [Replica.CountNewest] counts.
 func (r *Replica) MeasureNewest(from, to string) int {
-	bytes := r.table.keys.Measure(from, to)
+	bytes := r.MeasureResident(from, to)
 	if r.table.oldestSpot == 0 {
 		return bytes
 	}
