@@ -85,7 +85,7 @@ func IndexResult(q *durablekeys.IndexQuery, page durablekeys.IndexPage) []byte {
 
 	b := append(make([]byte, 0, size), `{"entries":[`...)
 	for n, e := range page.Entries {
-		b = appendIndexEntry(appendComma(b, n), e)
+		b = appendListed(appendComma(b, n), e)
 	}
 	if page.Cursor == "" {
 		return append(b, `],"more":false,"cursor":null}`...)
@@ -93,7 +93,7 @@ func IndexResult(q *durablekeys.IndexQuery, page durablekeys.IndexPage) []byte {
 	return append(valuejson.AppendString(append(b, `],"more":true,"cursor":`...), page.Cursor), '}')
 }
 
-func appendIndexEntry(b []byte, e durablekeys.IndexEntry) []byte {
+func appendListed(b []byte, e durablekeys.IndexEntry) []byte {
 	b = appendKey(append(b, '{'), "key", e.Key)
 	b = append(append(b, `,"at":`...), e.At...)
 	if e.Body == nil {
