@@ -60,18 +60,18 @@ func appendIndexEntries(list []durablekeys.IndexEntry, index string, value []byt
 		return list, nil
 	}
 	if value[0] != '[' {
-		return appendIndexEntry(list, index, value)
+		return appendDeclared(list, index, value)
 	}
 
 	for item := range valuejson.Items(value) {
-		if list, err = appendIndexEntry(list, index, item); err != nil || len(list) > durablekeys.MaxIndexEntries {
+		if list, err = appendDeclared(list, index, item); err != nil || len(list) > durablekeys.MaxIndexEntries {
 			break
 		}
 	}
 	return list, err
 }
 
-func appendIndexEntry(list []durablekeys.IndexEntry, index string, text []byte) ([]durablekeys.IndexEntry, error) {
+func appendDeclared(list []durablekeys.IndexEntry, index string, text []byte) ([]durablekeys.IndexEntry, error) {
 	if text[0] != '{' {
 		return nil, errors.New(`an entry must be an object, such as {"at": ["ann", 17]}`)
 	}
