@@ -109,10 +109,12 @@ func (o Outcome) describe() *Failure {
 		f.Status = StatusCrashed
 	case kind == TimedOut:
 		f.Status = StatusTimedOut
+	case kind == NoAnswer: // an alarm stores only this
+		f.Status = http.StatusServiceUnavailable
 	}
 
 	f.Error = DescribeFailure(f.Status)
-	if f.Status == 0 && o.Err != nil {
+	if (f.Status == 0 && o.Err != nil) || kind == NoAnswer {
 		f.Error = MessageOf(o.Err)
 	}
 	isHandled := IsResponse(f.Status) && f.Status != http.StatusMisdirectedRequest // which may not have come from a handler

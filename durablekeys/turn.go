@@ -110,6 +110,10 @@ type TurnSender interface {
 	SendTurn(ctx context.Context, run *Run) error
 }
 
+// StatusReads stands for the status of a reply that only has a read. The turn's last run decides, so this one neither
+// proves a version nor counts against it. No reply can have a status below 200.
+const StatusReads = 102
+
 // Run is one run of a turn in the program.
 type Run struct {
 	Group, Key string
@@ -120,6 +124,7 @@ type Run struct {
 	// TraceState is "" unless the turn is that of a request or an opening with a trace.
 	TraceState TraceState
 	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
+	// A question has a Kind, but no Delivery.
 	Kind     string
 	Delivery *Delivery
 	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
@@ -130,7 +135,8 @@ type Run struct {
 	Handles []string
 	// Instance has the ID of the instance that got the last attempt. The sender sets it, perhaps after SendTurn has returned an error.
 	Instance atomic.Pointer[string]
-	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.
+	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged,
+	// or [StatusReads].
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)
 }

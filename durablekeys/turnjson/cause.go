@@ -21,7 +21,7 @@ type Cause struct {
 	Kind string
 	// These are those of a request or an opening.
 	Method, Path string
-	// These are those of a message.
+	// These are those of a message or a question.
 	From, FromGroup string
 	// These are those of a task or a result. Only a result has Task and Error.
 	Name, Task, Error string
@@ -78,9 +78,9 @@ func (c Cause) String() string {
 	case c.Method != "":
 		return Abbreviate(c.Method) + " " + Abbreviate(c.Path)
 	case c.FromGroup != "":
-		return "message from " + Abbreviate(c.From) + " in group " + c.FromGroup
+		return c.Kind + " from " + Abbreviate(c.From) + " in group " + c.FromGroup
 	case c.From != "":
-		return "message from " + Abbreviate(c.From)
+		return c.Kind + " from " + Abbreviate(c.From)
 	case c.Kind == durablekeys.KindTask:
 		return fmt.Sprintf("%s, attempt %d", DescribeTask(c.Name), c.Attempt)
 	case c.Kind == durablekeys.KindResult:

@@ -17,10 +17,12 @@ type Read struct {
 	Values *durablekeys.Query
 	// Index selects entries of one of the group's indexes.
 	Index *durablekeys.IndexQuery
+	// Questions are for other keys.
+	Questions *Questions
 }
 
 // readMembers are those of all kinds, because a typed language has one type for them.
-var readMembers = []string{"names", "prefix", "after", "before", "reverse", "limit", "index", "from", "count", "sum"}
+var readMembers = []string{"names", "prefix", "after", "before", "reverse", "limit", "index", "from", "count", "sum", "key", "keyBase64", "group", "body", "questions"}
 
 // readRead reads the member read of a reply, whose whole JSON is text.
 func (r *Reply) readRead(reply object, text []byte) error {
@@ -34,6 +36,10 @@ func (r *Reply) readRead(reply object, text []byte) error {
 
 	var read Read
 	switch {
+	case hasQuestions(o, reply["read"]):
+		read.Questions, err = parseQuestions(o)
+	case asksNobody(o, reply["read"]):
+		read.Questions = &Questions{isList: true}
 	case isIndexRead(o):
 		read.Index, err = parseIndexRead(o)
 	default:
@@ -44,6 +50,9 @@ func (r *Reply) readRead(reply object, text []byte) error {
 	}
 	return err
 }
+
+// mayBeZero reports whether a read is only an empty list of questions, which beside other fields is a zero value.
+func (r *Read) mayBeZero() bool { return r.Questions != nil && len(r.Questions.List) == 0 }
 
 // noName is a prefix that selects nothing, because names are UTF-8.
 const noName = "\xff"

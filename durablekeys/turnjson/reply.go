@@ -34,8 +34,9 @@ type Reply struct {
 	RetryAfter  time.Duration
 	RetryReason string
 	retryAfter  []byte
-	// body is that of the response.
-	body durablekeys.Frame
+	// body is that of the response, and bodyType its default Content-Type.
+	body     durablekeys.Frame
+	bodyType string
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
@@ -144,7 +145,12 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 		return nil, err
 	}
 
-	if r.Read != nil && (hasResponse || !r.IsEmpty()) {
+	hasOthers := hasResponse || !r.IsEmpty()
+	endsTask := !isZero(r.Result) || r.Error != ""
+	if r.Read != nil && r.Read.mayBeZero() && (hasOthers || endsTask) {
+		r.Read = nil
+	}
+	if r.Read != nil && hasOthers {
 		return nil, errors.New("it has read together with other fields, which would be lost: the turn runs again after a read")
 	}
 	return r, nil
@@ -216,7 +222,15 @@ func parseMessage(text []byte) (m durablekeys.Message, err error) {
 		return m, err
 	}
 
-	if m.To, err = receiverOf(o); err != nil {
+	if m, err = parseAddressed(o, "to"); err != nil {
+		return m, err
+	}
+	return m, readDue(&m, o)
+}
+
+// parseAddressed reads the receiver and the body of a message or a question. name is that of the member with the key.
+func parseAddressed(o object, name string) (m durablekeys.Message, err error) {
+	if m.To, err = receiverOf(o, name); err != nil {
 		return m, err
 	}
 
@@ -234,19 +248,19 @@ func parseMessage(text []byte) (m durablekeys.Message, err error) {
 	if len(m.JSON) > durablekeys.MaxMessage {
 		return m, fmt.Errorf("the body has %d bytes; at most %d are allowed", len(m.JSON), durablekeys.MaxMessage)
 	}
-	return m, readDue(&m, o)
+	return m, nil
 }
 
-func receiverOf(o object) (string, error) {
-	to, textErr := o.text("to")
-	raw, bytesErr := o.bytes("toBase64")
+func receiverOf(o object, name string) (string, error) {
+	to, textErr := o.text(name)
+	raw, bytesErr := o.bytes(name + "Base64")
 	if err := cmp.Or(textErr, bytesErr); err != nil {
 		return "", err
 	}
 
 	to = cmp.Or(string(raw), to)
 	if durablekeys.CheckKey(to) != nil {
-		return "", fmt.Errorf("to must be a key of 1 to %d bytes", durablekeys.MaxKey)
+		return "", fmt.Errorf("%s must be a key of 1 to %d bytes", name, durablekeys.MaxKey)
 	}
 	return to, nil
 }

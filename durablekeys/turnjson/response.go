@@ -37,8 +37,8 @@ func StatusOf(response []byte) int {
 	return status
 }
 
-// binaryType is the default Content-Type of a body in base64.
-const binaryType = "application/octet-stream"
+// The default Content-Type of a body in JSON, and of one in base64.
+const jsonType, binaryType = "application/json", "application/octet-stream"
 
 // replayField marks a response that comes from a receipt.
 const replayField = "Idempotent-Replayed"
@@ -80,7 +80,7 @@ func (r *Reply) readResponse(o object, maxBody int) (isSet bool, err error) {
 		return false, fmt.Errorf("a response with status %d cannot have a body", r.Status)
 	}
 
-	r.body = asFrame(body, contentType)
+	r.body, r.bodyType = asFrame(body, contentType), contentType
 	fields, err := fieldsOf(o["headers"])
 	if err != nil {
 		return false, err
@@ -114,7 +114,7 @@ func bodyOf(o object) (body []byte, contentType string, err error) {
 	case len(raw) > 0:
 		return raw, binaryType, nil
 	case o["body"] != nil:
-		return o["body"], "application/json", nil
+		return o["body"], jsonType, nil
 	}
 	return nil, "", nil
 }

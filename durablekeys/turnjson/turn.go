@@ -21,11 +21,16 @@ func ScheduledFields(kind, body string) []byte {
 
 // MessageFields returns the members of a message's turn that describe its cause.
 func MessageFields(from, body string) []byte {
-	b := appendKey([]byte(`"kind":"message",`+noRequest+`,`), "from", from)
-	return append(append(b, `,"body":`...), body...)
+	return append(fieldsFrom(durablekeys.KindMessage, from), body...)
 }
 
-// AppendFromGroup adds the sender's group to the members of a message's turn.
+// fieldsFrom returns the members of a turn that another key has caused, up to the value of its body.
+func fieldsFrom(kind, from string) []byte {
+	b := appendKey([]byte(`"kind":"`+kind+`",`+noRequest+`,`), "from", from)
+	return append(b, `,"body":`...)
+}
+
+// AppendFromGroup adds the sender's group to the members of a message's or a question's turn.
 func AppendFromGroup(fields []byte, group string) []byte {
 	return valuejson.AppendString(append(fields, `,"fromGroup":`...), group)
 }

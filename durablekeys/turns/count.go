@@ -72,6 +72,7 @@ var countable = []struct {
 	{durablekeys.KindAlarm, "", usualResults},
 	{durablekeys.KindTask, fsm.HandlesTasks, []string{durablekeys.TurnCommitted, durablekeys.TurnFailed}},
 	{durablekeys.KindResult, fsm.HandlesTasks, usualResults},
+	{durablekeys.KindQuestion, fsm.HandlesQuestions, []string{durablekeys.TurnRead, durablekeys.TurnFailed}},
 	{durablekeys.KindOpen, fsm.HandlesListeners, usualResults},
 	{durablekeys.KindFrame, fsm.HandlesListeners, usualResults},
 	{durablekeys.KindClose, fsm.HandlesListeners, usualResults},

@@ -145,17 +145,21 @@ func (d *delivery) fieldsOf(m entries.Message) []byte {
 	return turnjson.AppendFromGroup(fields, d.origin.group)
 }
 
-// redact leaves only the kind of an error that may quote the receiver's reply or data. Another group would store its text,
-// and that group's readers have no right to those.
+// redact returns the error of a message's turn, or nil, as its sender may store it.
 func (d *delivery) redact(err error) error {
 	if err == nil || d.origin == nil {
 		return err
 	}
+	return redacted(err, d.group)
+}
 
+// redacted leaves only the kind of an error that may quote a group's reply or data. Another group would store its text,
+// and that group's readers have no right to those.
+func redacted(err error, group string) error {
 	kind := fsm.KindOf(err)
 	switch kind {
 	case durablekeys.NotAllowed, durablekeys.Unhandled, durablekeys.OwnerLost:
 		return err
 	}
-	return fsm.Errorf(kind, "", "", "the turn in group %s has failed with %s; its access log has the reason", d.group, kind)
+	return fsm.Errorf(kind, "", "", "the turn in group %s has failed with %s; its access log has the reason", group, kind)
 }

@@ -89,6 +89,8 @@ func (t *turn) name() string {
 	switch {
 	case t.kind() != "":
 		return t.kind()
+	case t.question != nil:
+		return durablekeys.KindQuestion
 	case t.Opens != "":
 		return durablekeys.KindOpen
 	case t.listener != "":

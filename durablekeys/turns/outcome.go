@@ -24,7 +24,7 @@ type Outcome struct {
 	Fields []byte
 	// JSON is what the program got in the last run. It is nil unless the turn has failed, or its task GaveUp.
 	JSON []byte
-	// OnlyReads says that it is a GET or a HEAD.
+	// OnlyReads says that it is a GET, a HEAD or a question.
 	OnlyReads bool
 	// Version is that of the instance which got the last run; 0 if none did.
 	Version int
@@ -33,6 +33,8 @@ type Outcome struct {
 	Arrived, Time time.Time
 	// InQueue is its wait for the key and a slot, InProgram the sum of its runs, and InCommit its wait for the commit.
 	InQueue, InProgram, InCommit time.Duration
+	// InReads is its wait for answers and for the pages of indexes; 0 if it has read neither.
+	InReads time.Duration
 
 	// Result is [durablekeys.TurnCommitted] or one of the constants beside it.
 	Result string
@@ -57,6 +59,9 @@ func (o *Outcome) HasFailed() bool { return o.Result == durablekeys.TurnFailed |
 type execution struct {
 	arrived, began time.Time
 	inProgram      time.Duration
+	inReads        time.Duration
+	// questions counts those that it has caused.
+	questions int
 	// last is nil until the turn is sent to the program.
 	last *durablekeys.Run
 }
@@ -73,10 +78,16 @@ func (e *execution) measure(run *durablekeys.Run) (end func()) {
 	return func() { e.inProgram += time.Since(sent) }
 }
 
+// measureRead returns the function that must follow a read that begins now.
+func (e *execution) measureRead() (end func()) {
+	began := time.Now()
+	return func() { e.inReads += time.Since(began) }
+}
+
 // complete adds the times, the version and the JSON to an outcome that has its result.
 func (e *execution) complete(o *Outcome, cluster Cluster) {
 	o.Arrived, o.Time = e.arrived, cluster.Now().Add(-time.Since(e.began))
-	o.InQueue, o.InProgram = e.began.Sub(e.arrived), e.inProgram
+	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived), e.inProgram, e.inReads
 	if e.last == nil {
 		return
 	}

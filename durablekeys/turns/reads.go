@@ -9,6 +9,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// maxReadResults is the size of the results of all of a turn's reads.
+const maxReadResults = 2 * durablekeys.MaxRead
+
 // reads has what a turn's program has asked to read. The key's own values are read again before each run, under the
 // shard's lock. Anything else is fetched once, and kept as JSON.
 type reads struct {
@@ -20,14 +23,19 @@ type reads struct {
 
 // read prepares the result of a reply's read for the next run. view is what the last run has got.
 func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) error {
+	if read.Values != nil {
+		t.reads.queries = append(t.reads.queries, *read.Values)
+		return nil
+	}
+	defer t.execution.measureRead()()
+
 	var result []byte
 	var err error
 	switch {
-	case read.Values != nil:
-		t.reads.queries = append(t.reads.queries, *read.Values)
-		return nil
 	case read.Index != nil:
 		result, err = t.readIndex(ctx, read.Index)
+	case read.Questions != nil:
+		result, err = t.ask(ctx, read.Questions)
 	}
 	if err != nil {
 		return err
@@ -72,8 +80,12 @@ func (r *reads) addTo(view *entries.View) error {
 			size += len(value.Name) + len(value.JSON)
 		}
 	}
-	if size > 2*durablekeys.MaxRead {
-		return fsm.Errorf(fsm.TooLarge, "", "", "the results of the turn's reads have more than %d bytes together", 2*durablekeys.MaxRead)
+	if size > maxReadResults {
+		return errReadResults()
 	}
 	return nil
+}
+
+func errReadResults() error {
+	return fsm.Errorf(fsm.TooLarge, "", "", "the results of the turn's reads have more than %d bytes together", maxReadResults)
 }

@@ -71,7 +71,10 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 			return answer{}
 		}
 	case callsQuestion:
-		serve = r.readQuestion(&in)
+		q := readQuestion(&in)
+		serve = func() answer { return r.serveQuestion(ctx, q) }
+	case callsInquiry:
+		serve = r.readInquiry(&in)
 	case callsCheck:
 		check := readRunCheck(&in)
 		serve = func() answer { return r.serveCheck(ctx, check) }
@@ -102,7 +105,7 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
-	t.mayOmitReceipt, t.call = q.mayOmitReceipt, q.ticket
+	t.mayOmitReceipt, t.call, t.deadline = q.mayOmitReceipt, q.ticket, q.deadline
 	t.trace, t.traceState = q.trace, q.traceState
 	defer t.stopWaiting()
 	if q.receipt.Name != "" {

@@ -12,12 +12,12 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// This file has the two calls by which a run outlasts the lead of its node: a later leader's question, and the run's report.
+// This file has the two calls by which a run outlasts the lead of its node: a later leader's inquiry, and the run's report.
 
 // The first byte of those calls.
 const (
-	callsQuestion = 'q'
-	callsReport   = 't'
+	callsInquiry = 'q'
+	callsReport  = 't'
 )
 
 const (
@@ -37,7 +37,7 @@ type taskName struct {
 	id       string
 }
 
-// taskRuns has the tasks that this process is running, and the nodes that do not respond to questions about theirs.
+// taskRuns has the tasks that this process is running, and the nodes that do not respond to inquiries about theirs.
 type taskRuns struct {
 	own sync.Map
 
@@ -45,7 +45,7 @@ type taskRuns struct {
 	silent map[string]silence
 }
 
-// silence is a series of questions to a node without a response.
+// silence is a series of inquiries to a node without a response.
 type silence struct{ first, last time.Time }
 
 func (r *taskRuns) note(task taskName) (forget func()) {
@@ -88,8 +88,8 @@ func (r *Runner) isRunningElsewhere(ctx context.Context, task taskName, p entrie
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 
-		question := appendNumbers(appendTexts([]byte{callsQuestion}, p.ID, task.id), task.keyspace)
-		if a := answerOf(r.cfg.Nodes.CallNode(ctx, p.Node, question)); a.err == nil {
+		inquiry := appendNumbers(appendTexts([]byte{callsInquiry}, p.ID, task.id), task.keyspace)
+		if a := answerOf(r.cfg.Nodes.CallNode(ctx, p.Node, inquiry)); a.err == nil {
 			r.runs.noteSilence(p.Node, silence{})
 			return len(a.response) > 0
 		}
@@ -103,8 +103,8 @@ func (r *Runner) isRunningElsewhere(ctx context.Context, task taskName, p entrie
 	return s.last.Sub(s.first) < maxSilence
 }
 
-// readQuestion returns what responds to a question. The response is empty unless this process has the run.
-func (r *Runner) readQuestion(in *replica.Reader) func() answer {
+// readInquiry returns what responds to an inquiry. The response is empty unless this process has the run.
+func (r *Runner) readInquiry(in *replica.Reader) func() answer {
 	process, task := readText(in), taskName{id: readText(in), keyspace: in.Uint()}
 	return func() answer {
 		if _, isRunning := r.runs.own.Load(task); isRunning && process == r.cfg.process.ID {

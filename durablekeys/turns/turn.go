@@ -40,6 +40,9 @@ type turn struct {
 	listener string
 	// foreign is nil unless the turn is for a delivery from another group.
 	foreign *delivery
+	// question is nil unless the turn answers one. deadline is that of a [request].
+	question *question
+	deadline time.Time
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
 	mayOmitReceipt, omitsReceipt bool
 	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
@@ -62,6 +65,8 @@ type turn struct {
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
 	response []byte
+	// answer is the result of a question's turn, as JSON.
+	answer []byte
 	// execution is that of the present cause. A batch of messages has one for each.
 	execution execution
 	// unreported are the outcomes that rest on pending, for [Config].Observe.
@@ -115,7 +120,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if t.kind() != "" { // the next leader would run it again, while this run goes on
 			defer t.pending.KeepLead()()
 		}
-		reply, err := t.ask(ctx, view)
+		reply, err := t.runProgram(ctx, view)
 		if err != nil {
 			return err
 		}
@@ -127,6 +132,9 @@ func (t *turn) run(ctx context.Context) (err error) {
 		}
 
 		t.status, t.response = reply.Status, reply.Response
+		if t.question != nil {
+			t.answer = reply.Answer()
+		}
 		t.omitsReceipt = t.mayOmitReceipt && reply.OnlyAsksAgain(view)
 		if !t.commits(reply.Status) {
 			return nil
@@ -206,34 +214,40 @@ func (t *turn) begin(ctx context.Context) (view *entries.View, err error) {
 	return view, blameReply(err)
 }
 
-// ask runs the program once.
-func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, error) {
+// runProgram runs the program once.
+func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Reply, error) {
 	onlyReads, maxResponse := t.onlyReads(), durablekeys.MaxStoredResponse
-	if onlyReads {
+	if onlyReads && t.question == nil {
 		maxResponse = durablekeys.MaxResponse
 	}
 
 	var reply *turnjson.Reply
 	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Needs: t.needs}
 	run.ID, run.Trace, run.TraceState = t.id, t.trace, t.traceState
+	budget := t.questionBudget() // Accept may be called after the turn has ended
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitLevel(t.cfg.Cluster.State().Level()),
+			err = cmp.Or(t.fitQuestions(reply, view, budget), t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitLevel(t.cfg.Cluster.State().Level()),
 				reply.FitListeners(run.Handles, t.name(), t.listener), reply.Fit(view, onlyReads))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)
 		}
+		if reply.Read != nil {
+			return durablekeys.StatusReads, nil
+		}
 		t.resolveGroups(reply.Send)
 		return reply.Status, nil
 	}
 
-	if run.Kind != "" {
+	if t.question != nil {
+		run.Kind = durablekeys.KindQuestion
+	} else if run.Kind != "" {
 		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
 	}
 	defer t.execution.measure(run)()
 	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
-		return nil, err
+		return nil, cmp.Or(lateness(ctx), err)
 	}
 	return reply, nil
 }

@@ -22,6 +22,8 @@ const (
 	// callsGroupBatch has a delivery's origin, and then a whole call of callsBatch.
 	callsGroupBatch = 'g'
 	callsNotices    = 'n'
+	// callsQuestion needs feature level 17.
+	callsQuestion = 'a'
 )
 
 // request is a client's request on its way to the leader.
@@ -158,9 +160,37 @@ func readDelivery(in *replica.Reader) *delivery {
 	return d
 }
 
+// question is a turn's question on its way to the leader of the asked key.
+type question struct {
+	group, key      string
+	fromGroup, from string
+	// id is that of the question's turn, and asker that of the turn that asks.
+	id, asker  string
+	body       []byte
+	trace      durablekeys.Trace
+	traceState durablekeys.TraceState
+	// depth counts the questions of its chain, including itself. budget is how many more its turn may cause.
+	depth, budget int
+	// timeout is what remains of the asker's time.
+	timeout time.Duration
+}
+
+func (q *question) encode() []byte {
+	b := append(make([]byte, 0, 256+len(q.key)+len(q.from)+len(q.body)), callsQuestion)
+	b = appendTexts(b, q.group, q.key, q.fromGroup, q.from, q.id, q.asker, string(q.trace), string(q.traceState))
+	return appendNumbers(replica.AppendText(b, q.body), uint64(q.depth), uint64(q.budget), uint64(q.timeout))
+}
+
+func readQuestion(in *replica.Reader) *question {
+	q := &question{group: readText(in), key: readText(in), fromGroup: readText(in), from: readText(in), id: readText(in), asker: readText(in)}
+	q.trace, q.traceState, q.body = readTrace(in), durablekeys.ParseTraceState(readText(in)), in.Bytes()
+	q.depth, q.budget, q.timeout = int(in.Uint()), int(in.Uint()), time.Duration(in.Uint())
+	return q
+}
+
 // answer is what a leader returns for a call.
 type answer struct {
-	// response is that to a request.
+	// response is that to a request, or the JSON of the answer to a question.
 	response []byte
 	// omitsReceipt says that the response only asks for another request, and has left no receipt.
 	omitsReceipt bool
@@ -170,6 +200,7 @@ type answer struct {
 	opened   durablekeys.Cursor
 	keyspace uint64
 	// isReleased, delivered and crashed are those of an [entries.BatchOutcome]. They count beside an error too.
+	// For a question, delivered is the number of questions that its turn has caused.
 	isReleased bool
 	delivered  int
 	crashed    durablekeys.ReleaseID

@@ -34,6 +34,10 @@ func (x *exchange) deliver() (status int, err error) {
 		}
 		a = x.attemptAtOwner()
 		took := x.now() - x.attemptAt
+		if a.status == durablekeys.StatusReads {
+			a.status, x.step = http.StatusOK, x.attempts.Next(a.outcome, retry.Allowance{})
+			continue
+		}
 		if x.shard.isBackground() {
 			x.recordAlarm(x.judgeAlarm(a))
 			x.step = x.attempts.Next(a.outcome, retry.Allowance{})
@@ -102,13 +106,14 @@ func (x *exchange) countResponse(i *instance, status int, took time.Duration) {
 	if !x.shard.isTask() {
 		i.backlog.Answered(took, x.alone)
 	}
-	if x.shard.isBackground() {
+	if x.shard.isBackground() || status == durablekeys.StatusReads {
 		i.stats.countLoad(took)
 	} else {
 		i.stats.count(status, took)
 	}
 
 	switch {
+	case status == durablekeys.StatusReads:
 	case x.shard.isBackground() && status/100 == 2:
 		i.noteHandledAlarm(x.now())
 	case !x.shard.isBackground() && status < http.StatusBadRequest:

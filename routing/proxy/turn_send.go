@@ -17,7 +17,8 @@ import (
 )
 
 // The proxy of a stored shard's leader sends each run of a turn to the key's owner. A run counts at the instance and in
-// rollouts with the status of its reply: that of a client's request as such a request, and any other as an alarm.
+// rollouts with the status of its reply: that of a client's request or of a question as a request, and any other as an alarm.
+// A run that only reads counts only as load.
 
 // SendTurn implements [durablekeys.TurnSender].
 func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
@@ -31,7 +32,7 @@ func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 
 	r := &ownRequest{ctx: ctx, head: t.turnHead(run), body: run.JSON, shard: shardState{key: run.Key, turn: run, delivery: run.Delivery}, run: (*exchange).deliver}
 	r.shard.turnID = run.ID
-	r.isRelayed, r.shard.isCounted = run.Delivery == nil, run.Delivery == nil
+	r.isRelayed, r.shard.isCounted = run.Kind == "", run.Kind == ""
 	_, err = p.sendOwn(t, r)
 	return err
 }

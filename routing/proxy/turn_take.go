@@ -192,6 +192,8 @@ func turnProblem(err error) problem.Response {
 		a.Status, a.Cause = http.StatusGatewayTimeout, problem.CauseTimeout
 	case durablekeys.Accepted:
 		a.Status, a.Message = http.StatusGatewayTimeout, message
+	case durablekeys.NoAnswer:
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoAnswer, time.Second
 	case fsm.Unavailable:
 		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoTurn, time.Second
 	default:

@@ -23,6 +23,8 @@ const (
 	// CauseNoTurn is for a turn that has waited in vain for its key's queue, storage or owner.
 	CauseNoTurn
 	CauseStorageFull
+	// CauseNoAnswer is for a turn whose question to another key has failed.
+	CauseNoAnswer
 	NumCauses
 )
 
@@ -30,6 +32,6 @@ const (
 func (c Cause) String() string {
 	return [NumCauses]string{
 		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit", "buffer_disk",
-		"no_passwords", "no_turn", "storage_full",
+		"no_passwords", "no_turn", "storage_full", "no_answer",
 	}[c]
 }

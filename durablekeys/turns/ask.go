@@ -1,0 +1,200 @@
+package turns
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// This file has the asking side of questions, and question.go the asked one (ADR 155). A turn that may write keeps its key
+// while it asks. That cannot deadlock, because a question's turn waits for no key and no slot, and the asker's run has ended.
+
+// questionsAtOnce is how many questions of one read are under way. It bounds their memory, and the burst at one owner.
+const questionsAtOnce = 16
+
+// errLate ends the context of a turn's questions, and that of a question's turn.
+var errLate = fsm.Errorf(durablekeys.TimedOut, "", "", "the asking turn's time has run out")
+
+// lateness returns errLate if that has ended a context, and otherwise nil.
+func lateness(ctx context.Context) error {
+	if context.Cause(ctx) == error(errLate) { //nolint:errorlint // another timeout has the same kind
+		return errLate
+	}
+	return nil
+}
+
+// depth returns the number of questions that have led to the turn.
+func (t *turn) depth() int {
+	if t.question == nil {
+		return 0
+	}
+	return t.question.depth
+}
+
+// questionBudget returns how many more questions the turn may cause.
+func (t *turn) questionBudget() int {
+	if t.question == nil {
+		return durablekeys.QuestionBudget - t.execution.questions
+	}
+	return t.question.budget - t.execution.questions
+}
+
+// fitQuestions refuses a reply that is no valid answer, or whose own questions are past their limits.
+func (t *turn) fitQuestions(reply *turnjson.Reply, view *entries.View, budget int) error {
+	if t.question != nil {
+		if err := reply.FitQuestion(view); err != nil {
+			return err
+		}
+	}
+	if reply.Read == nil || reply.Read.Questions == nil {
+		return nil
+	}
+
+	switch count := len(reply.Read.Questions.List); {
+	case t.cfg.Cluster.State().Level() < fsm.LevelDefaults:
+		return fmt.Errorf("questions need feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
+	case count > 0 && t.depth() >= durablekeys.MaxQuestionDepth:
+		return fmt.Errorf("it asks a question at the end of a chain of %d; answer from the key's own values, or look for keys that ask in a circle", durablekeys.MaxQuestionDepth)
+	case count > budget:
+		return fmt.Errorf("it asks %d questions, but only %d remain for it of the %d that one turn may cause; the questions of a read share the rest equally",
+			count, budget, durablekeys.QuestionBudget)
+	}
+	return nil
+}
+
+// timeLeft returns for how long the turn may still wait for answers. All its reads share the timeout of one run.
+func (t *turn) timeLeft() (time.Duration, error) {
+	st := t.cfg.Cluster.State()
+	service, err := serviceOf(st, t.group)
+	if err != nil {
+		return 0, err
+	}
+
+	spent := time.Since(t.execution.began)
+	switch {
+	case t.question != nil:
+		return t.question.timeout - spent, nil
+	case t.kind() != "":
+		return durablekeys.AlarmTimeout(service) - spent, nil
+	}
+	untilEntryGivesUp := t.deadline.Add(ownerWait(st, t.group)).Sub(t.cfg.Cluster.Now())
+	return min(service.Timeouts.WithDefaults().Request.Std()-spent, untilEntryGivesUp), nil
+}
+
+// ask returns the result of a read with questions. Its error has the kind NoAnswer if one of them has failed.
+func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error) {
+	count := len(read.List)
+	if count == 0 {
+		return read.Result(nil), nil
+	}
+	timeout, err := t.timeLeft()
+	if err != nil {
+		return nil, err
+	}
+
+	timed, stop := context.WithTimeoutCause(ctx, timeout, errLate)
+	defer stop()
+	r := &round{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count)}
+	err = r.run(timed)
+	t.execution.questions += int(r.caused.Load())
+
+	switch {
+	case err == nil:
+		return read.Result(r.answers), nil
+	case lateness(ctx) == nil:
+		return nil, interrupted(ctx, err)
+	}
+	return nil, err
+}
+
+// round has the questions of one read while they are asked.
+type round struct {
+	asker *turn
+	list  []durablekeys.Question
+	// share is the budget of each question's turn.
+	share   int
+	answers [][]byte
+	// next is the position of the next question to ask. caused counts the questions, and size the bytes of the answers.
+	next, caused, size atomic.Int64
+}
+
+// run asks all questions, and returns the first error, which ends the others.
+func (r *round) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var failure error
+	var once sync.Once
+	work := func() {
+		if err := r.askUntilDone(ctx); err != nil {
+			once.Do(func() { failure = err })
+			cancel()
+		}
+	}
+
+	var others sync.WaitGroup
+	for range min(len(r.list), questionsAtOnce) - 1 {
+		others.Go(work)
+	}
+	work()
+	others.Wait()
+	return failure
+}
+
+// askUntilDone asks one question after another, until none is left or one has failed.
+func (r *round) askUntilDone(ctx context.Context) error {
+	t := r.asker
+	for n := r.next.Add(1) - 1; n < int64(len(r.list)); n = r.next.Add(1) - 1 {
+		q := &question{
+			group: cmp.Or(r.list[n].Group, t.group), key: r.list[n].Key, fromGroup: t.group, from: t.Key, id: randomID(), asker: t.id,
+			body: r.list[n].JSON, trace: t.trace, traceState: t.traceState, depth: t.depth() + 1, budget: r.share,
+		}
+		a := q.send(ctx, t.cfg)
+		if a.err != nil {
+			return q.errNoAnswer(cmp.Or(lateness(ctx), a.err))
+		}
+
+		r.answers[n] = a.response
+		r.caused.Add(int64(1 + a.delivered))
+		if r.size.Add(int64(len(a.response))) > maxReadResults {
+			return errBadReply(errReadResults())
+		}
+	}
+	return nil
+}
+
+// send repeats a question as a GET is repeated, until its context ends or its key has had no leader for too long.
+func (q *question) send(ctx context.Context, cfg *Config) answer {
+	st := cfg.Cluster.State()
+	if _, err := serviceOf(st, q.group); err != nil { // it would never have a leader
+		return answer{err: q.errNotAllowed()}
+	}
+
+	var h history
+	deadline, _ := ctx.Deadline()
+	lastStart := time.Now().Add(ownerWait(st, q.group))
+	for pause := repeats.First; ctx.Err() == nil; pause = repeats.Next(pause) {
+		q.timeout = max(0, time.Until(deadline))
+		a := answerOf(cfg.Caller.CallLeader(ctx, q.group, q.key, q.encode()))
+		if !h.allowsRepeat(a.err) || time.Now().After(lastStart) {
+			a.response, a.err = h.outcome(a, false)
+			return a
+		}
+		async.Sleep(ctx, pause)
+	}
+	return answer{err: ctx.Err()}
+}
+
+// errNoAnswer returns the asker's error. Its client reads that, so it does not name the key.
+func (q *question) errNoAnswer(cause error) error {
+	return fsm.Errorf(durablekeys.NoAnswer, "", "", "a question to group %s has failed: %s", q.group, durablekeys.MessageOf(cause))
+}

@@ -1,0 +1,80 @@
+package turns
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// This file has the asked side of questions (ADR 155). A question's turn only reads, as that of a GET does. It comes only
+// from another turn, by a call between nodes, so no client can cause or name one.
+
+// serveQuestion runs the turn of a question, at the leader of the asked key.
+func (r *Runner) serveQuestion(ctx context.Context, q *question) answer {
+	if err := q.refusal(r.cfg.Cluster.State()); err != nil {
+		return answer{err: err}
+	}
+
+	t := &turn{Turn: entries.Turn{Key: q.key}, cfg: &r.cfg, group: q.group, id: q.id, question: q, needs: fsm.HandlesQuestions}
+	t.trace, t.traceState, t.arrived = q.trace, q.traceState, time.Now()
+	t.origin.From, t.fields = q.from, turnjson.QuestionFields(q.from, q.body)
+	if q.isForeign() {
+		t.origin.FromGroup, t.fields = q.fromGroup, turnjson.AppendFromGroup(t.fields, q.fromGroup)
+	}
+
+	k := keyID{group: q.group}
+	if err := r.cfg.memory.enter(k, len(t.fields)); err != nil {
+		return answer{err: err}
+	}
+	defer r.cfg.memory.leave(k, len(t.fields))
+
+	timed, stop := context.WithTimeoutCause(ctx, q.timeout, errLate)
+	defer stop()
+	switch err := r.finish(timed, t, t.run(timed)); {
+	case err != nil:
+		return answer{err: q.explain(interrupted(ctx, err))}
+	case t.status >= http.StatusInternalServerError:
+		return answer{err: fsm.Errorf(durablekeys.BadReply, "", "", "the asked key has replied with status %d", t.status)}
+	}
+	return answer{response: t.answer, delivered: t.execution.questions}
+}
+
+func (q *question) isForeign() bool { return q.fromGroup != q.group }
+
+// refusal returns why the asked key does not get the question now, or nil. The proxy checks the version too, but it would
+// first wake a group without instances.
+func (q *question) refusal(st *fsm.State) error {
+	switch {
+	case q.isForeign() && !st.MaySend(q.fromGroup, q.group):
+		return q.errNotAllowed()
+	case !Handles(st, q.group, q.key, fsm.HandlesQuestions):
+		return errNoQuestions()
+	}
+	return nil
+}
+
+func (q *question) errNotAllowed() error {
+	return fsm.Errorf(durablekeys.NotAllowed, "", "", "that group has no durable keys, or does not admit group %s; "+
+		"it needs `senders: [%[1]s]` under routeByShard, or --senders %[1]s", q.fromGroup)
+}
+
+func errNoQuestions() error {
+	return fsm.Errorf(durablekeys.Unhandled, "", "", "its version does not handle questions; "+
+		"add `handles: [questions]` to its template, below `turns: true`, or deploy with --handles questions")
+}
+
+// explain returns the error of a question's turn as its asker may read it.
+func (q *question) explain(err error) error {
+	switch {
+	case isUnhandled(err):
+		return errNoQuestions()
+	case q.isForeign():
+		return redacted(err, q.group)
+	}
+	return err
+}
