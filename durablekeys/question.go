@@ -20,7 +20,9 @@ const NoAnswer fsm.Kind = "no_answer"
 
 // Question is one that a turn asks.
 type Question struct {
-	// Group is the asked key's; "" for the asker's own.
+	// ID is that of the question's turn. Package turns sets it.
+	ID string
+	// Group is the asked key's; "" for the asker's own. Key is "" if the program has named one that cannot exist.
 	Group, Key string
 	JSON       []byte
 }

@@ -16,6 +16,9 @@ import (
 // questionMembers are those of one question, in a read or in its list.
 var questionMembers = []string{"key", "keyBase64", "group", "body"}
 
+// InvalidKeyAnswer is the answer to a question whose key cannot exist.
+const InvalidKeyAnswer = `{"status":400,"body":null}`
+
 // Questions are those of one read.
 type Questions struct {
 	List []durablekeys.Question
@@ -64,6 +67,9 @@ func parseQuestions(o object) (*Questions, error) {
 	if isList {
 		allowed = []string{"questions"}
 	}
+	if o.isSet("index") && o.isSet("group") {
+		return nil, errors.New("read has index and group, but a turn reads only its own group's indexes; ask a key of the other group")
+	}
 	for _, name := range readMembers {
 		if o.isSet(name) && !slices.Contains(allowed, name) {
 			return nil, fmt.Errorf("read has %s beside a question; it takes either key, group and body, or a list of those in questions", name)
@@ -106,8 +112,15 @@ func parseQuestionList(text []byte) (list []durablekeys.Question, err error) {
 	return list, nil
 }
 
-// parseQuestion reads a question, which is addressed and limited as a message is.
+// parseQuestion reads a question, which is addressed and limited as a message is. A client may have chosen its key, and must
+// not be able to make the reply invalid. So a text that no key can have gives a question without a key.
 func parseQuestion(o object) (durablekeys.Question, error) {
+	if text := o["key"]; text != nil && text[0] == '"' {
+		if len(valuejson.Unquote(text)) > durablekeys.MaxKey || durablekeys.HasUnpairedSurrogate(text) {
+			return durablekeys.Question{}, nil
+		}
+	}
+
 	m, err := parseAddressed(o, "key")
 	return durablekeys.Question{Group: m.Group, Key: m.To, JSON: m.JSON}, err
 }
@@ -132,6 +145,8 @@ func (r *Reply) FitQuestion(v *entries.View) error {
 		return errors.New("it changes its key or starts work, but the reply to a question may only have status and body, or a read; send a message to change a key")
 	case r.body.IsBinary:
 		return errors.New("it has base64, but an answer is JSON; reply with body")
+	case r.Read == nil && !r.hasStatus && len(r.body.Data) == 0: // what a handler replies to the kinds that it does not know
+		return errors.New("the reply to a question needs a status or a body")
 	}
 	return nil
 }
@@ -149,4 +164,19 @@ func (r *Reply) Answer() []byte {
 		b = valuejson.AppendString(b, string(r.body.Data))
 	}
 	return append(b, '}')
+}
+
+// HasAnswers reports whether what [Encode] has returned has the answer to a question.
+func HasAnswers(turn []byte) bool {
+	for name, reads := range valuejson.Members(turn) {
+		if string(name) != `"reads"` {
+			continue
+		}
+		for result := range valuejson.Items(reads) {
+			if hasMember(result, "status") || hasMember(result, "answers") {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -37,6 +37,8 @@ type Reply struct {
 	// body is that of the response, and bodyType its default Content-Type.
 	body     durablekeys.Frame
 	bodyType string
+	// hasStatus says that Status is not the default.
+	hasStatus bool
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.

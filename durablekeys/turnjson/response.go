@@ -65,7 +65,7 @@ func (r *Reply) readResponse(o object, maxBody int) (isSet bool, err error) {
 	if err != nil || (status != 0 && status < http.StatusOK) {
 		return false, errors.New("status must be a number from 200 to 599")
 	}
-	r.Status = cmp.Or(status, http.StatusOK)
+	r.Status, r.hasStatus = cmp.Or(status, http.StatusOK), status != 0
 
 	body, contentType, err := bodyOf(o)
 	hasNoBody := r.Status == http.StatusNoContent || r.Status == http.StatusNotModified

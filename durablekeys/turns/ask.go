@@ -104,16 +104,31 @@ func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error
 	timed, stop := context.WithTimeoutCause(ctx, timeout, errLate)
 	defer stop()
 	r := &round{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count)}
-	err = r.run(timed)
+	failed, err := r.run(timed)
 	t.execution.questions += int(r.caused.Load())
-
-	switch {
-	case err == nil:
+	if err == nil {
+		t.noteAsked(read.List)
 		return read.Result(r.answers), nil
-	case lateness(ctx) == nil:
-		return nil, interrupted(ctx, err)
 	}
-	return nil, err
+
+	t.execution.asked = nil // the history names only the question that has failed
+	t.noteAsked(read.List[failed : failed+1])
+	if lateness(ctx) != nil {
+		return nil, err
+	}
+	return nil, interrupted(ctx, err)
+}
+
+// noteAsked keeps questions for the turn's outcome, without their bodies.
+func (t *turn) noteAsked(list []durablekeys.Question) {
+	for _, q := range list {
+		if q.Group == t.group {
+			q.Group = ""
+		}
+		if q.Key != "" {
+			t.execution.asked = append(t.execution.asked, durablekeys.Question{ID: q.ID, Group: q.Group, Key: q.Key})
+		}
+	}
 }
 
 // round has the questions of one read while they are asked.
@@ -127,16 +142,15 @@ type round struct {
 	next, caused, size atomic.Int64
 }
 
-// run asks all questions, and returns the first error, which ends the others.
-func (r *round) run(ctx context.Context) error {
+// run asks all questions. It returns the first error, which ends the others, and the position of its question.
+func (r *round) run(ctx context.Context) (failed int, failure error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var failure error
 	var once sync.Once
 	work := func() {
-		if err := r.askUntilDone(ctx); err != nil {
-			once.Do(func() { failure = err })
+		if n, err := r.askUntilDone(ctx); err != nil {
+			once.Do(func() { failed, failure = n, err })
 			cancel()
 		}
 	}
@@ -147,29 +161,36 @@ func (r *round) run(ctx context.Context) error {
 	}
 	work()
 	others.Wait()
-	return failure
+	return failed, failure
 }
 
-// askUntilDone asks one question after another, until none is left or one has failed.
-func (r *round) askUntilDone(ctx context.Context) error {
+// askUntilDone asks one question after another, until none is left or one has failed. It returns the position of that one.
+func (r *round) askUntilDone(ctx context.Context) (failed int, err error) {
 	t := r.asker
 	for n := r.next.Add(1) - 1; n < int64(len(r.list)); n = r.next.Add(1) - 1 {
+		asked := &r.list[n]
+		if asked.Key == "" {
+			r.answers[n] = []byte(turnjson.InvalidKeyAnswer)
+			continue
+		}
+
+		asked.ID = randomID()
 		q := &question{
-			group: cmp.Or(r.list[n].Group, t.group), key: r.list[n].Key, fromGroup: t.group, from: t.Key, id: randomID(), asker: t.id,
-			body: r.list[n].JSON, trace: t.trace, traceState: t.traceState, depth: t.depth() + 1, budget: r.share,
+			group: cmp.Or(asked.Group, t.group), key: asked.Key, fromGroup: t.group, from: t.Key, id: asked.ID,
+			body: asked.JSON, trace: t.trace, traceState: t.traceState, depth: t.depth() + 1, budget: r.share,
 		}
 		a := q.send(ctx, t.cfg)
 		if a.err != nil {
-			return q.errNoAnswer(cmp.Or(lateness(ctx), a.err))
+			return int(n), q.errNoAnswer(cmp.Or(lateness(ctx), a.err))
 		}
 
 		r.answers[n] = a.response
 		r.caused.Add(int64(1 + a.delivered))
 		if r.size.Add(int64(len(a.response))) > maxReadResults {
-			return errBadReply(errReadResults())
+			return int(n), errBadReply(errReadResults())
 		}
 	}
-	return nil
+	return 0, nil
 }
 
 // send repeats a question as a GET is repeated, until its context ends or its key has had no leader for too long.

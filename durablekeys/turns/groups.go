@@ -161,5 +161,5 @@ func redacted(err error, group string) error {
 	case durablekeys.NotAllowed, durablekeys.Unhandled, durablekeys.OwnerLost:
 		return err
 	}
-	return fsm.Errorf(kind, "", "", "the turn in group %s has failed with %s; its access log has the reason", group, kind)
+	return fsm.Errorf(kind, "", "", "the turn in group %s has failed with %s; `paceline durable turns %[1]s` has the reason", group, kind)
 }

@@ -44,6 +44,8 @@ type Outcome struct {
 	Response []byte
 	// Effects are empty unless they are committed, or may be.
 	Effects entries.Effects
+	// Asked has the turn's questions without their bodies, or only the one that has failed.
+	Asked []durablekeys.Question
 	// Changed are those of their values whose bytes differ from what the turn has got, or are in a folder.
 	Changed []durablekeys.Value
 	Err     error
@@ -60,7 +62,8 @@ type execution struct {
 	arrived, began time.Time
 	inProgram      time.Duration
 	inReads        time.Duration
-	// questions counts those that it has caused.
+	// asked has its own questions. questions also counts those that they have caused.
+	asked     []durablekeys.Question
 	questions int
 	// last is nil until the turn is sent to the program.
 	last *durablekeys.Run
@@ -88,6 +91,7 @@ func (e *execution) measureRead() (end func()) {
 func (e *execution) complete(o *Outcome, cluster Cluster) {
 	o.Arrived, o.Time = e.arrived, cluster.Now().Add(-time.Since(e.began))
 	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived), e.inProgram, e.inReads
+	o.Asked = e.asked
 	if e.last == nil {
 		return
 	}
@@ -95,11 +99,17 @@ func (e *execution) complete(o *Outcome, cluster Cluster) {
 	if o.HasFailed() {
 		o.JSON = e.last.JSON
 	}
+	o.Version = e.release(cluster).Version
+}
+
+// release returns that of the instance which got the last run; zero if none did, or the state lacks it.
+func (e *execution) release(cluster Cluster) fsm.Release {
 	if id := e.last.Instance.Load(); id != nil {
 		if i, exists := cluster.State().Instances.Get(*id); exists {
-			o.Version = i.Version
+			return i.Release()
 		}
 	}
+	return fsm.Release{}
 }
 
 // runsAgain reports whether an error only puts a turn off: to the next leader, or until its key is resumed.
@@ -124,7 +134,7 @@ func (t *turn) result(err error) string {
 
 // noteOutcome keeps the result of a run until its commit is known. A run that is repeated has none.
 func (t *turn) noteOutcome(seen *entries.View, effects entries.Effects, err error) {
-	defer func() { t.execution.last = nil }() // a deferred request waits outside the limits of memory
+	defer func() { t.execution.last, t.execution.asked = nil, nil }() // a deferred request waits outside the limits of memory
 
 	result := t.result(err)
 	if t.cfg.Observe == nil || result == "" {

@@ -17,8 +17,10 @@ const maxReadResults = 2 * durablekeys.MaxRead
 type reads struct {
 	queries []durablekeys.Query
 	fetched []entries.Fetched
-	// version is that of the key when the first result was fetched.
-	version entries.Version
+	// When the first result was fetched, the key had version, its data had the ID keyspace, and the program had release.
+	version  entries.Version
+	keyspace uint64
+	release  fsm.Release
 }
 
 // read prepares the result of a reply's read for the next run. view is what the last run has got.
@@ -50,10 +52,19 @@ func (t *turn) keep(view *entries.View, result []byte) error {
 	}
 
 	if len(t.reads.fetched) == 0 {
-		t.reads.version = view.Version
+		t.reads.version, t.reads.keyspace, t.reads.release = view.Version, t.readFrom, t.execution.release(t.cfg.Cluster)
 	}
 	t.reads.fetched = append(t.reads.fetched, entries.Fetched{Position: view.Reads(), JSON: result})
 	return nil
+}
+
+// hasStaleReads reports whether the last run has got results that another version has asked for, or that are from before a
+// restore. A program finds its results by their positions, so it could take a price for the check of a session.
+func (t *turn) hasStaleReads() bool {
+	if len(t.reads.fetched) == 0 {
+		return false
+	}
+	return t.readFrom != t.reads.keyspace || !t.execution.release(t.cfg.Cluster).SameVersion(t.reads.release)
 }
 
 func (t *turn) forgetReads() {

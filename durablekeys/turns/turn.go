@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// maxConflicts is how often a turn runs again because the storage protocol has changed its key meanwhile.
+// maxConflicts is how often a turn runs again because the storage protocol has changed its key, or a deploy its program.
 const maxConflicts = 10
 
 // turn is a request or scheduled work at the leader of its key's stored shard.
@@ -121,6 +121,12 @@ func (t *turn) run(ctx context.Context) (err error) {
 			defer t.pending.KeepLead()()
 		}
 		reply, err := t.runProgram(ctx, view)
+		hasReplied := err == nil || fsm.KindOf(err) == durablekeys.BadReply
+		if hasReplied && t.hasStaleReads() {
+			conflicts++
+			t.forgetReads()
+			continue
+		}
 		if err != nil {
 			return err
 		}

@@ -164,11 +164,10 @@ func readDelivery(in *replica.Reader) *delivery {
 type question struct {
 	group, key      string
 	fromGroup, from string
-	// id is that of the question's turn, and asker that of the turn that asks.
-	id, asker  string
-	body       []byte
-	trace      durablekeys.Trace
-	traceState durablekeys.TraceState
+	id              string
+	body            []byte
+	trace           durablekeys.Trace
+	traceState      durablekeys.TraceState
 	// depth counts the questions of its chain, including itself. budget is how many more its turn may cause.
 	depth, budget int
 	// timeout is what remains of the asker's time.
@@ -177,12 +176,12 @@ type question struct {
 
 func (q *question) encode() []byte {
 	b := append(make([]byte, 0, 256+len(q.key)+len(q.from)+len(q.body)), callsQuestion)
-	b = appendTexts(b, q.group, q.key, q.fromGroup, q.from, q.id, q.asker, string(q.trace), string(q.traceState))
+	b = appendTexts(b, q.group, q.key, q.fromGroup, q.from, q.id, string(q.trace), string(q.traceState))
 	return appendNumbers(replica.AppendText(b, q.body), uint64(q.depth), uint64(q.budget), uint64(q.timeout))
 }
 
 func readQuestion(in *replica.Reader) *question {
-	q := &question{group: readText(in), key: readText(in), fromGroup: readText(in), from: readText(in), id: readText(in), asker: readText(in)}
+	q := &question{group: readText(in), key: readText(in), fromGroup: readText(in), from: readText(in), id: readText(in)}
 	q.trace, q.traceState, q.body = readTrace(in), durablekeys.ParseTraceState(readText(in)), in.Bytes()
 	q.depth, q.budget, q.timeout = int(in.Uint()), int(in.Uint()), time.Duration(in.Uint())
 	return q

@@ -41,7 +41,7 @@ func (p *Proxy) ownTarget(group string) (*target, error) {
 // sendOwn is the one way in for such a request. It returns the result of r.run, or the error of r.ctx if that ends first.
 // An attempt that has begun then goes on without its caller, as it does when a client leaves, unless it ends with its context.
 func (p *Proxy) sendOwn(t *target, r *ownRequest) (int, error) {
-	if t.stamp.maintenance != nil && !r.isRelayed && !r.shard.isOperator {
+	if t.stamp.maintenance != nil && !r.isRelayed && !r.shard.isOperator && !r.shard.isQuestion() {
 		return 0, fsm.Errorf(fsm.Unavailable, "group", t.group, "is in maintenance")
 	}
 	if r.endsWithContext() {

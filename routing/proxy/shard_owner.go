@@ -43,6 +43,11 @@ func (s *shardState) isBackground() bool { return s.delivery != nil }
 // isTask reports whether the request brings a task, whose duration says nothing of its owner.
 func (s *shardState) isTask() bool { return s.delivery != nil && s.delivery.TaskTimeout > 0 }
 
+// isQuestion reports whether the request brings another key's question.
+func (s *shardState) isQuestion() bool {
+	return s.turn != nil && s.turn.Kind == durablekeys.KindQuestion
+}
+
 // isOwn reports whether Paceline has made the request for a durable key, and has named that key.
 func (s *shardState) isOwn() bool { return s.delivery != nil || s.turn != nil || s.isOperator }
 
