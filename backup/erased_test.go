@@ -142,6 +142,42 @@ func TestARestoreLeavesOutKeysErasedSinceTheBackup(t *testing.T) {
 	}
 }
 
+func TestARestoreBringsBackTheIndexEntriesOfItsKeys(t *testing.T) {
+	inBank(t, fsm.Keyspace{Shards: 4}, func(b *bank) {
+		list := func(key, at string) {
+			r := durablekeys.Repair{Key: key, Action: durablekeys.Replace, Values: []durablekeys.Value{{Name: "v", JSON: []byte("1")}}}
+			r.Index = []durablekeys.IndexEntry{{Index: "i", At: []byte(at), Body: []byte(strings.Repeat("1", durablekeys.MaxIndexBody))}}
+			if err := b.change(b.repairer(), r); err != nil {
+				b.t.Fatal(err)
+			}
+		}
+		wantListed := func(want string) {
+			stored, _, err := b.Nodes()["n1"].Store.List(b.t.Context(), bankData, entries.FirstIndexEntry, "", 10)
+			got := ""
+			for _, v := range stored {
+				e, _ := entries.ParseIndexEntry(v.Key, string(v.Value))
+				got += fmt.Sprintf("%s%s%d ", e.Key, e.At, len(e.Body))
+			}
+			if err != nil || got != want {
+				b.t.Errorf("the index has %q, want %q (%v)", got, want, err)
+			}
+		}
+
+		list("1", "[1]")
+		list("2", "[2]")
+		file := b.mustSave()
+		b.repair(durablekeys.Erase, "1")
+		list("2", "[3]")
+		list("3", "[4]")
+		wantListed("2[3]1024 3[4]1024 ")
+
+		b.mustRestore(file, client.RestoreOptions{})
+		wantListed("2[2]1024 ")
+		list("2", "[5]")
+		wantListed("2[5]1024 ")
+	})
+}
+
 func TestARestoreDeliversTheTransfersOfErasedKeys(t *testing.T) {
 	inBank(t, fsm.Keyspace{Shards: 4}, func(b *bank) {
 		payers := []string{"1", "3", "4", "5", "6", "7", "8", "9"} // in all shards

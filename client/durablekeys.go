@@ -112,6 +112,10 @@ type DurableCounts struct {
 	Receipts int `json:"receipts,omitempty"`
 	// ReceiptBytes is about the size of one copy of them, with their stored responses.
 	ReceiptBytes int `json:"receiptBytes,omitempty"`
+	// IndexEntries is the number of entries in all of the group's indexes.
+	IndexEntries int `json:"indexEntries,omitempty"`
+	// IndexBytes is about the size of one copy of them.
+	IndexBytes int `json:"indexBytes,omitempty"`
 	// Tasks is the number of tasks whose results have not taken effect yet.
 	Tasks int `json:"tasks,omitempty"`
 	// LateAlarms is the number of alarms that have been due for 10 s. One that has failed is due at its next try.

@@ -71,6 +71,8 @@ type DurableTurn struct {
 	Changed []string `json:"changed,omitempty"`
 	// Deleted has the names of the values that it has deleted.
 	Deleted []string `json:"deleted,omitempty"`
+	// Indexes has the names of the indexes in which its reply has declared or removed the key's entries.
+	Indexes []string `json:"indexes,omitempty"`
 	// Alarm is "set" or "cancelled" if its reply has done that.
 	Alarm string `json:"alarm,omitempty"`
 	// Started has the messages that it has sent, the tasks that it has started, and the listener that it has accepted.

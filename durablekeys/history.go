@@ -45,7 +45,7 @@ type TurnRecord struct {
 	// TaskEnding is the start of the JSON of a task's result, or of the error with which it gave up.
 	TaskEnding string `json:"ending,omitempty"`
 
-	// Changed and Deleted have names of values. Alarm is "set", "cancelled" or "". Omitted counts what the four lists lack.
+	// Changed and Deleted have names of values. Alarm is "set", "cancelled" or "". Omitted counts what the record's lists lack.
 	Changed   []string       `json:"changed,omitempty"`
 	Deleted   []string       `json:"deleted,omitempty"`
 	Alarm     string         `json:"alarm,omitempty"`

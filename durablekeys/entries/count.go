@@ -34,8 +34,13 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 
 		Receipts:     durablekeys.Size{Count: countKind(receiptKind) + countKind(receivedKind), Bytes: measureKind(receiptKind) + measureKind(receivedKind)},
 		MessageBytes: measureKind(messageKind),
-		IndexEntries: durablekeys.Size{Count: shard.Count(FirstIndexEntry, AfterIndexEntries), Bytes: shard.ResidentBytes(FirstIndexEntry, AfterIndexEntries)},
+		IndexEntries: MeasureIndexes(shard),
 	}
+}
+
+// MeasureIndexes returns the size of a shard's index entries, without visiting each.
+func MeasureIndexes(shard Countable) durablekeys.Size {
+	return durablekeys.Size{Count: shard.Count(FirstIndexEntry, AfterIndexEntries), Bytes: shard.ResidentBytes(FirstIndexEntry, AfterIndexEntries)}
 }
 
 // countEmptiedHeads counts the heads that stay only until their old values are swept. Each has a cleanup.

@@ -85,14 +85,15 @@ func (c *IndexChange) find(l location) (n int, exists bool) {
 	return sort.Find(len(c.entries), func(n int) int { return strings.Compare(l, c.entries[n].location) })
 }
 
-// Count returns how many entries the change declares in an index.
-func (c *IndexChange) Count(index string) (count int) {
+// At returns the JSON of the at of each entry that the change declares in an index.
+func (c *IndexChange) At(index string) (lists []string) {
 	for _, d := range c.entries {
-		if indexOf(d.location) == index {
-			count++
+		if at, isInIndex := strings.CutPrefix(d.location, index+lowEnd); isInIndex {
+			list, _ := decodeAt(strings.TrimSuffix(at, lowEnd))
+			lists = append(lists, string(list))
 		}
 	}
-	return count
+	return lists
 }
 
 func checkIndexCount(count int) error {

@@ -33,11 +33,12 @@ type Keys interface {
 type Config struct {
 	Node    string
 	Cluster Cluster
-	// Keys, Turns, Repairs and Eraser are the node's store.
+	// Keys, Turns, Repairs, Eraser and Indexes are the node's store.
 	Keys    Keys
 	Turns   turns.Backend
 	Repairs repair.Store
 	Eraser  durablekeys.Eraser
+	Indexes keymetrics.IndexMeasurer
 	// History records the turns, and Queue orders them. Other nodes read both.
 	History *turnhistory.History
 	Queue   *scheduler.Queue
@@ -122,7 +123,12 @@ func (s *Service) Loops() []func(context.Context) {
 
 // Metrics returns the collectors of the service.
 func (s *Service) Metrics() []prometheus.Collector {
-	return []prometheus.Collector{s.metrics, keymetrics.Listeners{Client: s.listeners}, keymetrics.Turns{Scheduler: s.scheduler, Runner: s.runner}}
+	return []prometheus.Collector{
+		s.metrics,
+		keymetrics.Listeners{Client: s.listeners},
+		keymetrics.Turns{Scheduler: s.scheduler, Runner: s.runner},
+		keymetrics.Indexes{Store: s.cfg.Indexes},
+	}
 }
 
 // Turns takes the turns of the requests that enter through this node.

@@ -104,7 +104,10 @@ func TestAnErasureLeavesNoMention(t *testing.T) {
 		"a task's name":   func(_ *fixture, o *turns.Outcome) { o.Effects.Tasks = []durablekeys.Task{{Name: "mail anna"}} },
 		"a task's result": func(_ *fixture, o *turns.Outcome) { o.Result, o.Ending = durablekeys.TurnCommitted, `["anna","hush"]` },
 		"an error":        func(_ *fixture, o *turns.Outcome) { o.Err = errors.New("anna is no number") },
-		"a body":          func(f *fixture, o *turns.Outcome) { *o = f.message("ben", o.Key, `{"anna":"hush"}`) },
+		"an index's name": func(_ *fixture, o *turns.Outcome) {
+			o.Effects.Index = &entries.IndexChange{Indexes: []string{"of-anna"}}
+		},
+		"a body": func(f *fixture, o *turns.Outcome) { *o = f.message("ben", o.Key, `{"anna":"hush"}`) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
@@ -132,6 +135,7 @@ func TestAnErasureKeepsTheRestOfARecord(t *testing.T) {
 	o.Changed = []durablekeys.Value{{Name: "old"}, {Name: "seats", JSON: []byte("[1]")}}
 	o.Effects = entries.Effects{
 		Send: []durablekeys.Message{{ID: "m1", To: "anna"}, {ID: "m2", To: "ben"}}, Tasks: []durablekeys.Task{{ID: "t1", Name: "print"}},
+		Index:   &entries.IndexChange{Indexes: []string{"by-date"}},
 		Respond: []durablekeys.LateResponse{{To: "r1", Response: []byte("HTTP/1.1 402 Payment Required\r\n\r\n")}},
 	}
 	f.Add(o)

@@ -108,6 +108,17 @@ func TestARecordHasWhatATurnHasStarted(t *testing.T) {
 	f.want("the links", []any{r.Started[0], r.Started[32], r.Started[33].ID}, "[{message m1 bank [98] } {task t1  [] charge} "+o.ID+"]")
 }
 
+func TestARecordHasOnlyTheNamesOfIndexes(t *testing.T) {
+	f := newFixture(t)
+	o := f.committed("anna")
+	indexes := strings.Fields("a b c d e f g h i j k l m n o p q")
+	o.Effects.Index, _ = entries.NewIndexChange(indexes, []durablekeys.IndexEntry{{Index: "a", At: []byte(`["hush"]`), Body: []byte(`"hush"`)}})
+	f.Add(o)
+
+	r := f.list("anna").Records[0]
+	f.want("the record", []any{r.Indexes, r.Omitted, strings.Contains(fmt.Sprint(r), "hush")}, []any{indexes[:16], 1, false})
+}
+
 func TestADeferredRequestGetsItsStatusFromALaterTurn(t *testing.T) {
 	f := newFixture(t)
 	request, result := f.committed("anna"), f.committed("anna")

@@ -17,7 +17,7 @@ import (
 // garbage collector follows no pointer. The bytes never leave the process.
 
 const (
-	// A record lists at most maxNames values, and maxLinks each of messages, tasks and late responses.
+	// A record lists at most maxNames each of values and indexes, and maxLinks each of messages, tasks and late responses.
 	maxNames, maxLinks = 16, 32
 	// maxError is how many characters it has of an error.
 	maxError = 300
@@ -26,7 +26,8 @@ const (
 // appendRecord appends the record of a turn, without its key and times. It takes nothing from a header, a request's body or a response.
 func appendRecord(b []byte, o *turns.Outcome) []byte {
 	result, status, failure := endingOf(o)
-	omitted := max(0, len(o.Changed)-maxNames)
+	indexes := indexesOf(o)
+	omitted := max(0, len(o.Changed)-maxNames) + max(0, len(indexes)-maxNames)
 	for _, count := range []int{len(o.Effects.Send), len(o.Effects.Tasks), len(o.Effects.Respond)} {
 		omitted += max(0, count-maxLinks)
 	}
@@ -35,6 +36,7 @@ func appendRecord(b []byte, o *turns.Outcome) []byte {
 	b = appendNumbers(b, int64(o.Version), int64(status), int64(len(o.JSON)), int64(omitted))
 	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit))
 	b = appendChanges(b, o.Changed[:min(len(o.Changed), maxNames)])
+	b = appendNames(b, indexes[:min(len(indexes), maxNames)])
 	b = appendResponses(b, o.Effects.Respond[:min(len(o.Effects.Respond), maxLinks)])
 	b = appendLinkToCause(b, o)
 	return appendStarted(b, o)
@@ -63,6 +65,9 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 		}
 	}
 	for range number() {
+		r.Indexes = append(r.Indexes, text())
+	}
+	for range number() {
 		r.Responded = append(r.Responded, durablekeys.TurnResponse{To: text(), Status: number()})
 	}
 
@@ -89,6 +94,7 @@ func encodeRecord(r *durablekeys.TurnRecord) []byte {
 		b = appendNumbers(appendTexts(b, name), 0)
 	}
 
+	b = appendNames(b, r.Indexes)
 	b = appendNumbers(b, int64(len(r.Responded)))
 	for _, late := range r.Responded {
 		b = appendNumbers(appendTexts(b, late.To), int64(late.Status))
@@ -143,6 +149,18 @@ func appendChanges(b []byte, values []durablekeys.Value) []byte {
 		b = appendNumbers(appendTexts(b, turnjson.Abbreviate(v.Name)), int64(min(len(v.JSON), 1)))
 	}
 	return b
+}
+
+// indexesOf returns the names of the indexes in a turn's reply. A record has neither the at nor the body of an entry.
+func indexesOf(o *turns.Outcome) []string {
+	if o.Effects.Index == nil {
+		return nil
+	}
+	return o.Effects.Index.Indexes
+}
+
+func appendNames(b []byte, names []string) []byte {
+	return appendTexts(appendNumbers(b, int64(len(names))), names...)
 }
 
 func appendResponses(b []byte, list []durablekeys.LateResponse) []byte {

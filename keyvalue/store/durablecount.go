@@ -105,7 +105,7 @@ func (s *Store) serveCountDurable(context.Context, rpc.None) (map[uint64]ledCoun
 	now := e.cluster.Now()
 	byKeyspace := map[uint64]ledCounts{}
 	e.each(func(s *shard) {
-		if s.keyspace == nil || !s.keyspace.IsDurableData() || s.isReshardTarget() || !s.speaks() {
+		if !s.countsDurableKeys() {
 			return
 		}
 
@@ -116,4 +116,29 @@ func (s *Store) serveCountDurable(context.Context, rpc.None) (map[uint64]ledCoun
 		byKeyspace[s.id.Keyspace] = part
 	})
 	return byKeyspace, nil
+}
+
+// countsDurableKeys reports whether the shard has durable keys, and this store is the one that counts them.
+func (s *shard) countsDurableKeys() bool {
+	return s.keyspace != nil && s.keyspace.IsDurableData() && !s.isReshardTarget() && s.speaks()
+}
+
+// MeasureIndexes returns, by group, the index entries in the shards that this store leads.
+func (s *Store) MeasureIndexes() map[string]durablekeys.Size {
+	e := s.engine.Load()
+	if e == nil {
+		return nil
+	}
+
+	byGroup := map[string]durablekeys.Size{}
+	e.each(func(s *shard) {
+		if !s.countsDurableKeys() || s.isStaged() {
+			return
+		}
+
+		size := byGroup[s.keyspace.Durable]
+		size.Add(entries.MeasureIndexes(bookkeeping{s}))
+		byGroup[s.keyspace.Durable] = size
+	})
+	return byGroup
 }

@@ -356,12 +356,17 @@ func TestErasureIsConfirmedAgainAfterACopyReplacesAReplica(t *testing.T) {
 
 const secretName = "contacts/someone@example.org"
 
-// eraseName deletes a value with a secret name, and checks that no disk has the name once all nodes have confirmed.
+// eraseName deletes and erases a value with a secret name.
 func (w erasing) eraseName(meanwhile func(round int)) {
 	w.t.Helper()
 	w.must(w.update("n1", "alice", set(0, secretName, "1")))
 	w.deleteAlice()
+	w.wantNameErased(meanwhile)
+}
 
+// wantNameErased forces an erasure, and checks that no disk has the secret name once all nodes have confirmed.
+func (w erasing) wantNameErased(meanwhile func(round int)) {
+	w.t.Helper()
 	for round := 0; len(w.force("id")) > 0; round++ {
 		if round == 60 {
 			w.t.Fatalf("these nodes have not confirmed: %q", w.force("id"))
@@ -371,7 +376,7 @@ func (w erasing) eraseName(meanwhile func(round int)) {
 	}
 	for n, disk := range w.disks {
 		if bytes.Contains(recordsOf(disk), []byte(secretName)) {
-			w.t.Errorf("n%d has confirmed, and still has the value's name", n+1)
+			w.t.Errorf("n%d has confirmed, and still has the name", n+1)
 		}
 	}
 }
@@ -405,6 +410,22 @@ func TestErasureRemovesTheNamesOfValues(t *testing.T) {
 			pass(5 * time.Second)
 			w.eraseName(func(int) {})
 		})
+	})
+}
+
+// No value is deleted, so only the entry's own tombstone can make the erasure wait.
+func TestErasureRemovesTheAtOfIndexEntries(t *testing.T) {
+	withSecrets(t, threeDisks(), func(_ *testing.T, w erasing) {
+		for _, list := range [][]durablekeys.IndexEntry{{{Index: "i", At: []byte(`["` + secretName + `"]`)}}, nil} {
+			w.step("bob", func(shard entries.Shard, now time.Time) (entries.Result, error) {
+				turn := entries.Turn{Key: "bob"}
+				view, beginErr := turn.Begin(shard, nil, now)
+				index, indexErr := entries.NewIndexChange([]string{"i"}, list)
+				result, err := turn.Commit(shard, view.Version, &entries.Effects{Values: set(0, "v", "1").Values, Index: index}, nil, now)
+				return result, errors.Join(beginErr, indexErr, err)
+			})
+		}
+		w.wantNameErased(func(int) {})
 	})
 }
 

@@ -91,6 +91,10 @@ func TestATurnsLine(t *testing.T) {
 	opening := []byte(`"kind":"open","method":"GET","path":"/lobby","listener":"` + anna + `"`)
 	text, binary := durablekeys.Frame{Data: []byte("hi")}, durablekeys.Frame{Data: []byte{0xff, 0}, IsBinary: true}
 	frames := entries.Effects{Publish: []durablekeys.AddressedFrame{{Frame: text}, {Frame: binary, To: []string{bob}}}}
+	indexes, err := turnjson.ParseReply([]byte(`{"index": {"a": {"at": ["ann", 1]}, "ab": [{"at": [1]}, {"at": [2]}], "c": null}}`), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
 	refusal := []byte("HTTP/1.1 502 Bad Gateway\r\n\r\nits reply is not valid\n\n{")
 
 	for want, o := range map[string]turns.Outcome{
@@ -98,6 +102,8 @@ func TestATurnsLine(t *testing.T) {
 		`turn anna: POST /carts/anna → 502; no change`:                                          {Key: "anna", Fields: post, Status: 502, Response: refusal},
 
 		`turn anna: POST /carts/anna → 201; set items = ["tea"]; deleted note; alarm in 1m0s; sent to stock, mail in 1s`: {Key: "anna", Fields: post, Status: 201, Effects: changes},
+
+		`turn anna: POST /carts/anna → 200; in index a at ["ann",1], ab (2 entries); not in index c`: {Key: "anna", Fields: post, Status: 200, Effects: indexes.Effects},
 
 		`turn anna: POST /carts/anna → 200; cancelled task old; started task charge`: {Key: "anna", Fields: post, Status: 200, Effects: tasks},
 		`turn anna: task charge, attempt 2 → result "paid"`:                          {Key: "anna", Fields: turnjson.TaskFields(charge), Status: 200, Ending: `"paid"`},

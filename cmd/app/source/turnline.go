@@ -83,6 +83,7 @@ func describeEffects(e entries.Effects) string {
 	if len(deleted) > 0 {
 		parts = append(parts, "deleted "+abridge(deleted))
 	}
+	parts = append(parts, describeIndexes(e.Index)...)
 	switch {
 	case e.Alarm == nil:
 	case e.Alarm.Cancel:
@@ -97,6 +98,33 @@ func describeEffects(e entries.Effects) string {
 		parts = append(parts, fmt.Sprintf("late responses: %d", len(e.Respond)))
 	}
 	return strings.Join(slices.Concat(parts, describeTasks(e), describePublication(e)), "; ")
+}
+
+// describeIndexes returns what a turn does to its key's index entries. The change may be nil.
+func describeIndexes(c *entries.IndexChange) (parts []string) {
+	if c == nil {
+		return nil
+	}
+
+	var listed, removed []string
+	for _, index := range c.Indexes {
+		switch at := c.At(index); len(at) {
+		case 0:
+			removed = append(removed, index)
+		case 1:
+			listed = append(listed, index+" at "+shorten(at[0]))
+		default:
+			listed = append(listed, fmt.Sprintf("%s (%d entries)", index, len(at)))
+		}
+	}
+
+	if len(listed) > 0 {
+		parts = append(parts, "in index "+abridge(listed))
+	}
+	if len(removed) > 0 {
+		parts = append(parts, "not in index "+abridge(removed))
+	}
+	return parts
 }
 
 func describeTasks(e entries.Effects) (parts []string) {

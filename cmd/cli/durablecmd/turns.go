@@ -124,6 +124,9 @@ func describeDetails(t *client.DurableTurn, isWhole bool) string {
 	if len(t.Deleted) > 0 {
 		parts = append(parts, "deleted "+strings.Join(t.Deleted, ", "))
 	}
+	if len(t.Indexes) > 0 {
+		parts = append(parts, "index "+strings.Join(t.Indexes, ", "))
+	}
 	if t.Alarm != "" {
 		parts = append(parts, "alarm "+t.Alarm)
 	}

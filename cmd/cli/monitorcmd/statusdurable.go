@@ -17,7 +17,7 @@ import (
 // durableCountsTimeout is how long status waits for the counts of durable keys, which a frozen node delays.
 const durableCountsTimeout = 500 * time.Millisecond
 
-// durableCounts returns the counts of the groups that store receipts or waiting messages. It ignores a failed read.
+// durableCounts returns the counts of the groups that store receipts, waiting messages, tasks or index entries. It ignores a failed read.
 func durableCounts(ctx context.Context, c *client.Client, st *client.Status) []client.DurableCounts {
 	mayBeData := func(k client.KeyspaceSummary) bool { return strings.HasSuffix(k.Name, fsm.DurableDataName("")) }
 	if !slices.ContainsFunc(st.Keyspaces, mayBeData) {
@@ -30,7 +30,7 @@ func durableCounts(ctx context.Context, c *client.Client, st *client.Status) []c
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(counts.Items, func(g client.DurableCounts) bool { return g.ReceiptBytes+g.MessageBytes+g.Tasks == 0 })
+	return slices.DeleteFunc(counts.Items, func(g client.DurableCounts) bool { return g.ReceiptBytes+g.MessageBytes+g.Tasks+g.IndexEntries == 0 })
 }
 
 var durableCountsView = output.View[client.DurableCounts]{
@@ -49,6 +49,12 @@ var durableCountsView = output.View[client.DurableCounts]{
 				return ""
 			}
 			return counted(g, strconv.Itoa(g.Tasks))
+		}},
+		{Title: "INDEX ENTRIES", IsOptional: true, Cell: func(g *client.DurableCounts) string {
+			if g.IndexEntries == 0 {
+				return ""
+			}
+			return counted(g, format.CountAndBytes(g.IndexEntries, g.IndexBytes))
 		}},
 	},
 }

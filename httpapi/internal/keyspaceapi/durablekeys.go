@@ -65,6 +65,7 @@ func (h *DurableHandlers) countDurableKeys(c *api.Call) error {
 		counts := client.DurableCounts{
 			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, PausedKeys: census.PausedKeys, Partial: !census.IsComplete,
 			Receipts: census.Receipts.Count, ReceiptBytes: census.Receipts.Bytes, MessageBytes: census.MessageBytes, Tasks: census.Tasks,
+			IndexEntries: census.IndexEntries.Count, IndexBytes: census.IndexEntries.Bytes,
 		}
 		counts.FailingAlarms = diagnosis.SumWork(reports, census.Group, durablekeys.KindAlarm).Failing
 		counts.FailingMessages = diagnosis.SumWork(reports, census.Group, durablekeys.KindMessage).Failing
