@@ -45,7 +45,7 @@ func (Inspector) ReadIndex(_ context.Context, _ string, q durablekeys.IndexQuery
 
 	tally := entries.Tally{Count: len(found)}
 	for _, e := range found {
-		if err := tally.AddField([]byte(e.Value), q.Sum); err != nil && q.Sum != "" {
+		if err := tally.AddField([]byte(e.Value), q.Sum); err != nil {
 			return durablekeys.IndexPage{}, err
 		}
 	}

@@ -27,8 +27,8 @@ type Tally struct {
 	term big.Int
 }
 
-// AddField adds a field of an entry's body to the sum. null adds nothing. A missing field is an error, or a misspelt name
-// would give 0.
+// AddField adds a field of an entry's body to the sum. A field that is null or missing adds nothing: typed languages
+// may omit a zero, and older entries lack a new field.
 func (t *Tally) AddField(body []byte, field string) error {
 	var value []byte
 	if bytes.HasPrefix(body, []byte("{")) {
@@ -39,8 +39,8 @@ func (t *Tally) AddField(body []byte, field string) error {
 		}
 	}
 
-	if !valuejson.IsNull(value) && !t.add(value) {
-		return fsm.Errorf(fsm.Conflict, "", "", "the sum needs a number or null as %.40q in the body of every entry, and one has neither", field)
+	if value != nil && !valuejson.IsNull(value) && !t.add(value) {
+		return fsm.Errorf(fsm.Conflict, "", "", "an entry's body has something else than a number as %.40q, so that field has no sum", field)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package turnjson
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -15,9 +16,12 @@ import (
 // indexReadMembers are the members of a read that apply to an index.
 var indexReadMembers = []string{"index", "prefix", "from", "before", "reverse", "limit", "after", "count", "sum"}
 
-// isIndexRead reports whether a read has a member that only applies to an index.
-func isIndexRead(o object) bool {
-	return !isZero(o["index"]) || !isZero(o["from"]) || !isZero(o["count"]) || !isZero(o["sum"])
+// isIndexRead reports whether a read has a member that only applies to an index. text is the whole reply. If that has nothing
+// but an empty index, the program has computed the name, and must not get its key's values.
+func isIndexRead(o object, text []byte) bool {
+	hasOnlyIndex := o["index"] != nil && onlyMember(onlyMember(text)) != nil
+	hasList := bytes.HasPrefix(o["prefix"], []byte("["))
+	return hasOnlyIndex || hasList || !isZero(o["index"]) || !isZero(o["from"]) || !isZero(o["count"]) || !isZero(o["sum"])
 }
 
 // parseIndexRead returns the entries that a read selects. It leaves the check of the cursor to the store, because a wrong
@@ -29,7 +33,7 @@ func parseIndexRead(o object) (*durablekeys.IndexQuery, error) {
 		}
 	}
 	if isZero(o["index"]) {
-		return nil, errors.New("read has from, count or sum, so it needs the name of an index as index")
+		return nil, errors.New("read needs the name of an index in index, or else only the fields of a read of values")
 	}
 
 	q := &durablekeys.IndexQuery{Prefix: o.list("prefix"), From: o.list("from"), Before: o.list("before")}

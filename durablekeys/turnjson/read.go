@@ -40,7 +40,7 @@ func (r *Reply) readRead(reply object, text []byte) error {
 		read.Questions, err = parseQuestions(o)
 	case asksNobody(o, reply["read"]):
 		read.Questions = &Questions{isList: true}
-	case isIndexRead(o):
+	case isIndexRead(o, text):
 		read.Index, err = parseIndexRead(o)
 	default:
 		read.Values, err = parseValuesRead(o, text)

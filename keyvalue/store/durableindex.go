@@ -67,7 +67,7 @@ func (d durableKeys) survey(ctx context.Context, group string, read *entries.Ind
 	}
 
 	parts, err := d.store.askLeaders(ctx, data.Name, request{op: opSurvey, hooked: &entries.Request{Op: entries.ReadIndex, Index: read}})
-	if cause, is := errors.AsType[*fsm.Error](err); is && cause.Kind != fsm.Conflict {
+	if cause, is := errors.AsType[*fsm.Error](err); is && cause.Kind != fsm.Conflict { // a conflict is a body that has no sum
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the index cannot be read in full: %v", cause).WithHint("see `paceline keyspace status %s`", data.Name)
 	}
 	return parts, err

@@ -23,6 +23,7 @@ const (
 // indexShard is one shard's part in the read of an index.
 type indexShard struct {
 	*shard
+	e *engine
 	// led and done describe the last look at the shard. done is nil if all that it has seen was committed.
 	led  claim
 	done chan bool
@@ -36,7 +37,8 @@ type indexShard struct {
 func (d durableServer) readIndex(ctx context.Context, ids []replica.ID, read *entries.IndexRead) (out reply) {
 	shards := make([]indexShard, len(ids))
 	for n, id := range ids {
-		if shards[n].shard = d.e.shard(id); shards[n].shard == nil {
+		shards[n] = indexShard{shard: d.e.shard(id), e: d.e}
+		if shards[n].shard == nil {
 			return d.e.behind()
 		}
 	}
@@ -69,7 +71,10 @@ func (s *indexShard) look(ctx context.Context, read func() (restsOn replica.Numb
 		return false
 	}
 	defer s.mu.Unlock()
-	if s.isStaged() { // this store has not seen the commit of a restore yet
+
+	// A provisional leader is settled, but may lack acknowledged writes. A read of a key waits for it in the same case.
+	mayLackWrites := s.IsProvisional() && s.e.stuckOn(s.shard) != ""
+	if mayLackWrites || s.isStaged() || !s.claim().holds(s.e.cluster.State(), s.e.number) {
 		return false
 	}
 

@@ -33,7 +33,8 @@ func (s *Store) askLeaders(ctx context.Context, keyspace string, r request) ([]r
 		if err != nil {
 			return nil, err
 		}
-		if _, has := st.Keyspaces.Get(keyspace); !has { // this node is behind
+		rows := st.ReplicasOf(keyspace)
+		if _, has := st.Keyspaces.Get(keyspace); !has || len(rows) != k.Shards { // this node is behind, or some shards have no row yet
 			if !s.again(ctx, st, 0) {
 				return nil, errLeaderless(k, 0)
 			}
@@ -41,7 +42,7 @@ func (s *Store) askLeaders(ctx context.Context, keyspace string, r request) ([]r
 		}
 
 		shards := map[string][]replica.ID{}
-		for n, row := range st.ReplicasOf(keyspace) {
+		for n, row := range rows {
 			node := st.NodeWith(row.Leader)
 			if k.Multi() {
 				node = s.nearest(st, row, tried)

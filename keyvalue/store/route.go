@@ -21,6 +21,9 @@ const retryEvery = 20 * time.Millisecond
 // readAttempt is how long one node may take to answer a read.
 const readAttempt = 400 * time.Millisecond
 
+// surveyAttempt is the same for a survey, which may add up many entries, and waits for commits in all shards of a node.
+const surveyAttempt = 2 * time.Second
+
 // maxTimeout bounds a request whose client has no limit.
 const maxTimeout = 30 * time.Second
 
@@ -390,8 +393,13 @@ func (s *Store) ask(ctx context.Context, node string, list []*request, out []rep
 		return
 	}
 	if !slices.ContainsFunc(list, func(r *request) bool { return !r.reads() }) { // others may be asked
+		attempt := readAttempt
+		if len(list) == 1 && list[0].op == opSurvey {
+			attempt = surveyAttempt
+		}
+
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, readAttempt)
+		ctx, cancel = context.WithTimeout(ctx, attempt)
 		defer cancel()
 	}
 	clear(out)
