@@ -86,6 +86,8 @@ type DurableState struct {
 	DurableKey
 	// Values are sorted by name.
 	Values []DurableValue `json:"values"`
+	// Index has all of the key's index entries, sorted by index. Later pages omit it.
+	Index []IndexEntry `json:"index,omitempty"`
 	// Next is the cursor of the following values; omitted on the last page. Each page has its own revision.
 	Next string `json:"next,omitempty"`
 }

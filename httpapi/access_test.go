@@ -78,6 +78,7 @@ var access = map[string]httpapi.Access{
 	"list-durable-turns": httpapi.Viewer, "save-durable-turn": httpapi.Deployer,
 	"erase-durable-values": httpapi.Deployer, "find-erased-keys": httpapi.Viewer, "drop-durable-responses": httpapi.Deployer,
 
+	"list-durable-indexes": httpapi.Viewer, "list-index-entries": httpapi.Viewer, "count-index-entries": httpapi.Viewer,
 	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
 	"list-durable-messages": httpapi.Viewer, "list-durable-tasks": httpapi.Viewer, "list-durable-backlogs": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
 	"get-shard-map": httpapi.Viewer, "get-key-copies": httpapi.Viewer, "get-traffic-details": httpapi.Viewer,
@@ -106,6 +107,7 @@ var dataRoutes = map[string]string{
 	"list-durable-turns": "read", "save-durable-turn": "write",
 	"erase-durable-values": "write", "find-erased-keys": "read", "drop-durable-responses": "write",
 
+	"list-durable-indexes": "read", "list-index-entries": "read", "count-index-entries": "read",
 	"list-durable-keys": "read", "get-durable-key": "read", "rank-durable-keys": "read",
 	"list-durable-messages": "read", "list-durable-tasks": "read", "list-durable-backlogs": "read", "export-durable-keys": "read", "change-durable-keys": "write",
 	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "export-keys": "read", "run-job": "read", "put-key": "write", "import-keys": "write", "delete-key": "write", "delete-keyspace": "write",

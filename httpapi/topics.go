@@ -181,6 +181,7 @@ func (t *topics) routes() []*api.Route {
 		t.sessions.SessionDataRoutes(),
 		t.keyspaces.KeyRoutes(),
 		t.keyspaces.Durable().KeyRoutes(),
+		t.keyspaces.Durable().IndexRoutes(),
 		t.keyspaces.Durable().SendRoutes(),
 		t.keyspaces.Durable().RepairRoutes(),
 		t.keyspaces.Durable().TurnRoutes(),

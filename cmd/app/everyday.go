@@ -28,7 +28,7 @@ func everyday() map[string]cli.Everyday {
 		"paceline agent": {Paragraphs: 3, Examples: 7, Flags: everydayFlags("config name data-dir join bootstrap-expect advertise cluster-key-file http-addr https-addr docker trust-deployers")},
 
 		"paceline group":   {Paragraphs: 1, Commands: strings.Fields("list status scale restart rollback update why delete")},
-		"paceline durable": {Paragraphs: 2, Commands: strings.Fields("list get turns send set delete export import")},
+		"paceline durable": {Paragraphs: 2, Commands: strings.Fields("list get index turns send set delete export import")},
 
 		"paceline backtest":     {Paragraphs: 3, Examples: 2, Flags: everydayFlags("days with compare file scale-on html")},
 		"paceline group advise": usualHelp("days above capacity file scale-on"),

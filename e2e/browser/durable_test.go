@@ -33,6 +33,7 @@ func (a application) durableKeys() {
 	a.deploy("carts", "testdata/puppet.py", "--turns", "--durable", "--shard-key", "path:1", "--host", "carts.example", "--cpu", "0.01", "--memory", "64")
 	a.cli("", "durable", "send", "carts", "anna", "--path", "/{key}", "--body", `{
 	  "values": {"total": 9007199254740993, "note": "`+markup+`"}, "alarm": 3600,
+	  "index": {"by-note": {"at": ["`+markup+`", 9007199254740993], "body": "`+markup+`"}},
 	  "send": [{"to": "ben", "body": {"amount": 9007199254740993}}, {"to": "anna", "body": "expire", "delay": 86400}, {"to": "cleo", "body": 1, "delay": 86400}]}`)
 
 	a.countKeys()
@@ -94,6 +95,8 @@ func (a application) cancelAnAlarm() {
 
 	  await see('#key-values', /total 9007199254740993/)
 	  await seeAsText('#key-values')
+	  await see('#key-index', /by-note .*9007199254740993/)
+	  await seeAsText('#key-index')
 	  await see('#key-messages', /ben {"amount": ?9007199254740993} .*failed \d+ time/)
 	  await see('#durable-keys .facts', /^Owner …\w+ on n\d, shard \d+ Revision \d/)
 	  same($('#durable-keys .facts a').pathname, '/ui/instances/' + instances('carts')[0].id)`)

@@ -18,7 +18,7 @@ import (
 
 // Command makes `paceline durable`.
 func Command(env *command.Env) *cobra.Command {
-	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
+	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env), durableIndex(env),
 		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
 		durableTasks(env), durableRetryTasks(env), durableCancelTasks(env), durableTurns(env), durableSaveTurn(env),
 		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env), durableDropResponses(env))
@@ -136,7 +136,7 @@ func durableList(env *command.Env) *cobra.Command {
 func durableGet(env *command.Env) *cobra.Command {
 	var prefix, cursor string
 	var limit int
-	cmd := env.Verb("get GROUP KEY", "Show the values and the alarm of a durable key",
+	cmd := env.Verb("get GROUP KEY", "Show the values, the alarm and the index entries of a durable key",
 		"paceline durable get auction 42\npaceline durable get chat lobby --prefix message/ -o json", command.Exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			state, err := c.GetDurableKey(ctx, args[0], args[1], prefix, client.WithLimit(limit), client.WithCursor(cursor))
@@ -172,11 +172,18 @@ func showDurableState(out *output.Printer, state *client.DurableState) error {
 			{Title: "VALUE", Cell: func(v *client.DurableValue) string { return shown(v.JSON) }},
 		},
 	}
-	err := output.WriteRows(out, out.Stdout, values, state.Values)
-	if err == nil && state.Next != "" {
+	if err := output.WriteRows(out, out.Stdout, values, state.Values); err != nil {
+		return err
+	}
+	if state.Next != "" {
 		out.Notef("more values available: --cursor %s", state.Next)
 	}
-	return err
+
+	if !out.ForPeople() || len(state.Index) == 0 {
+		return nil
+	}
+	_, _ = fmt.Fprintln(out.Stdout) // the table below reports a failed write
+	return output.WriteRows(out, out.Stdout, indexEntryView(out, true), state.Index)
 }
 
 // abbreviateJSON returns the beginning of a value, or all of it. Unlike [output.Abbreviate], it keeps backslashes as they are.

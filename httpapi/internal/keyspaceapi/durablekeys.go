@@ -40,7 +40,7 @@ func (h *DurableHandlers) KeyRoutes() []*api.Route {
 				{Name: "paused", Kind: "boolean", Doc: "Only paused keys, also those without values and alarm. It cannot be combined with failing."},
 				{Name: "empty", Kind: "boolean", Doc: "Instead, the keys that have no values and no alarm, but receipts or waiting messages."},
 			}},
-		{ID: "get-durable-key", Method: http.MethodGet, Path: keyspace + "/durable-state", Tag: tag, Summary: "Read the values and the alarm of a durable key",
+		{ID: "get-durable-key", Method: http.MethodGet, Path: keyspace + "/durable-state", Tag: tag, Summary: "Read the values, the alarm and the index entries of a durable key",
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.DurableState{}, Handle: h.withDurableData(h.getDurableKey),
 			Query: []api.Param{
 				{Name: "key", Kind: "string", Required: true, Doc: "The key."},
@@ -228,7 +228,7 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 	}
 
 	c.Complete, c.Stale = true, 0
-	out := client.DurableState{DurableKey: viewDurableKey(details.Summary), Values: []client.DurableValue{}}
+	out := client.DurableState{DurableKey: viewDurableKey(details.Summary), Values: []client.DurableValue{}, Index: viewIndexEntries(details.Index)}
 	if p.After == "" {
 		if err := h.addSizesOfKey(ctx, data, key, &out.DurableKey); err != nil {
 			return err

@@ -1,4 +1,4 @@
-// The page of one durable key: its owner, alarm, values, waiting messages, tasks and recent turns.
+// The page of one durable key: its owner, alarm, values, index entries, waiting messages, tasks and recent turns.
 import { h } from '../dom.js'
 import { table } from '../parts.js'
 import { refresh, state } from '../store.js'
@@ -20,7 +20,8 @@ import { turnsPart } from './turns.js'
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, toGroup?: string, json: string, due: string }} Message
  * @typedef {{ receipts?: number, receiptBytes?: number, deferred?: number, messages?: number, messageBytes?: number }} Sizes
- * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, listeners?: number, values: Value[], next?: string }} KeyState
+ * @typedef {{ index: string, at: string, json?: string }} IndexEntry
+ * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, listeners?: number, values: Value[], index?: IndexEntry[], next?: string }} KeyState
  * @typedef {Tries & { id: string, name?: string, json: string, ended?: boolean, result?: string, error?: string, attempts: number, failedAttempts?: number }} Task
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string, followed?: Followed }} Opened a key, and the pages of it that are shown
@@ -76,6 +77,7 @@ export function keyPage(k, opened, open) {
         sizeFact('Waiting messages', sizes?.messages, sizes?.messageBytes), fact('Read at', stamp(stored.at))),
       alarmPart(target, body.alarm),
       valuesPart(target, body, opened, open),
+      body.index && indexPart(body.index),
     ]),
     h('section', { id: 'key-messages' }, drawReading(outbox, (/** @type {Messages} */ page) => messagesPart(target, page, opened, open))),
     Boolean(s?.tasks) && h('section', { id: 'key-tasks' }, drawReading(pageOf('durable-tasks', ''), (/** @type {{ items: Task[], next?: string }} */ page) => tasksPart(target, page))),
@@ -164,6 +166,14 @@ function valuesPart(t, s, opened, open) {
   return h('section', { id: 'key-values' }, heading(s.count > 0 ? count(s.count, 'value') : 'Values', addValue(t)),
     s.values.length > 0 ? table('Values', ['Name', 'Value', '#Actions'], s.values.map(row)) : h('p', { class: 'none' }, s.count > 0 ? 'No further values.' : 'No values.'),
     pager('values', opened.valueCursor, s.next, valueCursor => open({ ...opened, valueCursor })))
+}
+
+/** @param {IndexEntry[]} entries */
+function indexPart(entries) {
+  const row = (/** @type {IndexEntry} */ e) => h('tr', { key: `${e.index} ${e.at}` }, h('th', { scope: 'row' }, h('code', null, e.index)),
+    h('td', { class: 'json' }, drawJSON(e.at)), h('td', { class: 'json' }, e.json ? drawJSON(e.json) : '–'))
+
+  return h('section', { id: 'key-index' }, heading('Index entries'), table('Index entries', ['Index', 'At', 'Body'], entries.map(row)))
 }
 
 /**
