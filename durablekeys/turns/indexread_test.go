@@ -514,3 +514,15 @@ func TestFolderIsReadUpToANameAndInReverse(t *testing.T) {
 		w.want(w.post("a", reading(`"before": "i"`)), `200 {"values":{"alarms":0,"h":0},"more":false}`)
 	})
 }
+
+func TestEachGroupReadsOnlyItsOwnIndexes(t *testing.T) {
+	withBilling(t, func(t *testing.T, w *world) {
+		w.declare("a", `{"at": [1]}`)
+		head := "POST /a HTTP/1.1\r\nContent-Type: application/json\r\n\r\n"
+		response, err := w.nodes["n1"].client.TakeTurn(t.Context(), billing, "a", []byte(head), []byte(reading(`"index": "i", "count": true`)), nil)
+		if err != nil || !strings.HasSuffix(string(response), `{"count":0}`) {
+			t.Errorf("the other group has got %q and %v", response, err)
+		}
+		w.wantFailure(w.failureOf("a", `"index": "i", "group": "billing"`), durablekeys.BadReply, "only its own group's indexes")
+	})
+}
