@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -142,6 +143,7 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // exchange makes one call with the urgent messages for a node.
 func (e *engine) exchange(ctx context.Context, l *link) error {
+	runtime.Gosched() // the other turns of a round are about to write
 	return e.send(ctx, l, e.takeDue(l), batchBytes)
 }
 

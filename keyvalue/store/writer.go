@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -205,6 +206,8 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64), appended 
 		}
 		if gather > 0 {
 			async.Sleep(ctx, gather)
+		} else {
+			runtime.Gosched() // the other turns of a round are about to write
 		}
 
 		done, err := w.write(synced, appended)
