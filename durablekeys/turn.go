@@ -131,6 +131,11 @@ type Run struct {
 	Needs string
 	// Progress, unless it is nil, gets the lines at the beginning of the response, until it reports that one is no progress.
 	Progress func(line []byte) bool
+	// MayWait lets the run wait for a round, and IsSuspect says that an earlier run has lost its owner (ADR 154).
+	MayWait, IsSuspect bool
+	// The sender sets Round if the run has joined one, and Waited to its wait for that. The caller must leave the round.
+	Round  Round
+	Waited time.Duration
 	// Handles is that of the instance which has replied. The sender sets it before it calls Accept.
 	Handles []string
 	// Instance has the ID of the instance that got the last attempt. The sender sets it, perhaps after SendTurn has returned an error.
@@ -139,6 +144,11 @@ type Run struct {
 	// or [StatusReads].
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)
+}
+
+// Round is a set of runs that have gone to their owner together. The next round waits briefly for their commits.
+type Round interface {
+	Leave()
 }
 
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.

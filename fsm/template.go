@@ -69,7 +69,7 @@ type Template struct {
 	Turns bool `json:"turns,omitempty"`
 	// Handles lists the further turns that the program knows: "tasks" for tasks and their results, "groups" for messages
 	// from other groups, "listeners" for WebSockets and event streams, and "questions" for questions from other keys.
-	// Stored work waits for a version that lists it.
+	// Stored work waits for a version that lists it. With "batches", the program may get several turns in one request.
 	Handles []string `json:"handles,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`

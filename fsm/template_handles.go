@@ -10,8 +10,9 @@ const (
 	HandlesTasks     = "tasks"
 	HandlesGroups    = "groups"
 	HandlesListeners = "listeners"
-	// HandlesQuestions needs [LevelDefaults].
+	// These need [LevelDefaults].
 	HandlesQuestions = "questions"
+	HandlesBatches   = "batches"
 )
 
 func (t *Template) validateHandles(f *fieldErrors, level int) {
@@ -26,8 +27,9 @@ func (t *Template) validateHandles(f *fieldErrors, level int) {
 		case !isOld && level < LevelDefaults: // all members must return the same text
 			f.check(false, "handles", "has %.40q, but may only have %s, %s and %s", work, HandlesTasks, HandlesGroups, HandlesListeners)
 			return
-		case !isOld && work != HandlesQuestions:
-			f.check(false, "handles", "has %.40q, but may only have %s, %s, %s and %s", work, HandlesTasks, HandlesGroups, HandlesListeners, HandlesQuestions)
+		case !isOld && work != HandlesQuestions && work != HandlesBatches:
+			f.check(false, "handles", "has %.40q, but may only have %s, %s, %s, %s and %s",
+				work, HandlesTasks, HandlesGroups, HandlesListeners, HandlesQuestions, HandlesBatches)
 			return
 		case slices.Contains(t.Handles[:n], work):
 			f.check(false, "handles", "has %s twice", work)

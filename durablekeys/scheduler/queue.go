@@ -392,6 +392,9 @@ func (t *Ticket) IsFollowed() bool {
 	return len(t.key.requests)+len(t.key.scheduled) > 0
 }
 
+// IsContended reports whether the running work has waited for its key, or other work waits for it.
+func (t *Ticket) IsContended() bool { return t.granted != nil || t.IsFollowed() }
+
 // WouldBePassed reports whether more of the running work, which is due at a time, is next in its key's queue, and would
 // lose that position to a request by leaving.
 func (t *Ticket) WouldBePassed(due time.Time) bool {

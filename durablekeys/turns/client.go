@@ -161,7 +161,7 @@ func (c *Client) repeat(ctx context.Context, r *request, h *history) answer {
 	lastStart := r.deadline.Add(r.wait)
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
 		began := c.cluster.Now()
-		r.startBy = earlier(began.Add(r.wait), lastStart)
+		r.startBy, r.isSuspect = earlier(began.Add(r.wait), lastStart), h.lostRuns > 0
 		a := answerOf(c.CallLeader(ctx, r.group, r.key, r.encode()))
 		if isTransient(a.err) && r.watch.hasSeenItLeave() {
 			a.err = errWithdrawn()

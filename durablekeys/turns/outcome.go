@@ -31,7 +31,7 @@ type Outcome struct {
 
 	// Arrived is when the turn reached this node's queue, by the node's clock. Time is when it left the queue, by the cluster's.
 	Arrived, Time time.Time
-	// InQueue is its wait for the key and a slot, InProgram the sum of its runs, and InCommit its wait for the commit.
+	// InQueue is its wait for the key, a slot and a round, InProgram the sum of its runs, and InCommit its wait for the commit.
 	InQueue, InProgram, InCommit time.Duration
 	// InReads is its wait for answers and for the pages of indexes; 0 if it has read neither.
 	InReads time.Duration
@@ -62,6 +62,7 @@ type execution struct {
 	arrived, began time.Time
 	inProgram      time.Duration
 	inReads        time.Duration
+	inRounds       time.Duration
 	// asked has its own questions. questions also counts those that they have caused.
 	asked     []durablekeys.Question
 	questions int
@@ -78,7 +79,10 @@ func beginExecution(arrived time.Time) execution {
 func (e *execution) measure(run *durablekeys.Run) (end func()) {
 	e.last = run
 	sent := time.Now()
-	return func() { e.inProgram += time.Since(sent) }
+	return func() {
+		e.inRounds += run.Waited
+		e.inProgram += time.Since(sent) - run.Waited
+	}
 }
 
 // measureRead returns the function that must follow a read that begins now.
@@ -90,7 +94,7 @@ func (e *execution) measureRead() (end func()) {
 // complete adds the times, the version and the JSON to an outcome that has its result.
 func (e *execution) complete(o *Outcome, cluster Cluster) {
 	o.Arrived, o.Time = e.arrived, cluster.Now().Add(-time.Since(e.began))
-	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived), e.inProgram, e.inReads
+	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived)+e.inRounds, e.inProgram, e.inReads
 	o.Asked = e.asked
 	if e.last == nil {
 		return

@@ -106,6 +106,7 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
 	t.mayOmitReceipt, t.call, t.deadline = q.mayOmitReceipt, q.ticket, q.deadline
+	t.isSuspect = q.isSuspect
 	t.trace, t.traceState = q.trace, q.traceState
 	defer t.stopWaiting()
 	if q.receipt.Name != "" {

@@ -62,6 +62,10 @@ type turn struct {
 	// reads are those that the program has replied with since the turn began, or since its last conflict.
 	reads reads
 
+	// round is that of the last run, until the turn has left it. isSuspect is that of a [request].
+	round     durablekeys.Round
+	isSuspect bool
+
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
 	response []byte
@@ -189,6 +193,7 @@ func (t *turn) applyStep(ctx context.Context, step *Step) error {
 func (t *turn) wait(ctx context.Context) (err error) {
 	began := time.Now()
 	defer func() { t.reportOutcomes(began, err) }()
+	defer t.leaveRound()
 
 	pending := t.pending
 	if pending == nil {
@@ -252,8 +257,11 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
 	}
 	defer t.execution.measure(run)()
-	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
+	if err := t.send(ctx, run); err != nil {
 		return nil, cmp.Or(lateness(ctx), err)
+	}
+	if reply.Read != nil {
+		t.leaveRound()
 	}
 	return reply, nil
 }

@@ -35,8 +35,10 @@ type request struct {
 	startBy time.Time
 	fields  []byte // see turnjson.Request.Fields
 	trace   durablekeys.Trace
-	// traceState ends the call. Release 0.8.0 ignores it.
+	// traceState and isSuspect end the call. Release 0.8.0 ignores them.
 	traceState durablekeys.TraceState
+	// isSuspect says that an earlier call has lost its owner.
+	isSuspect bool
 	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
 	mayOmitReceipt bool
 	// ticket is random but never 0, and names this copy in its key's queue. A client's repeat has the same id.
@@ -88,7 +90,7 @@ func (r *request) encode() []byte {
 	b = replica.AppendText(b, r.fields)
 	b = appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
 	b = appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
-	return appendTexts(b, string(r.trace), string(r.traceState))
+	return appendNumbers(appendTexts(b, string(r.trace), string(r.traceState)), numberOf(r.isSuspect))
 }
 
 func (r *request) encodeWithdrawal() []byte {
@@ -106,6 +108,7 @@ func readRequest(in *replica.Reader) *request {
 	r.trace = readTrace(in)
 	if len(in.B) > 0 { // release 0.8.0 ends here
 		r.traceState = durablekeys.ParseTraceState(readText(in))
+		r.isSuspect = in.Uint() != 0
 	}
 	return r
 }

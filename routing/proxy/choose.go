@@ -117,6 +117,13 @@ func (k *picker) find() bool {
 	return false
 }
 
+// releaseInstance stops counting the request as in flight at an instance. A batch has never counted.
+func (k *picker) releaseInstance(i *instance, latency time.Duration) {
+	if !k.shard.isBatch {
+		k.t.release(i, k.now(), latency)
+	}
+}
+
 // hasClientLeft reports whether nobody waits for the response any more.
 func (k *picker) hasClientLeft() bool { return k.watched != nil && k.watched.hasLeft() }
 

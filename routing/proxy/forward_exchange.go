@@ -234,7 +234,7 @@ func (x *exchange) release(c *upConn, latency time.Duration) {
 		x.isStream = false
 		c.inst.streams.Add(-1)
 	}
-	x.t.release(c.inst, x.now(), latency)
+	x.releaseInstance(c.inst, latency)
 }
 
 // parkOrClose keeps the connection of a response that was read to its end, if it can take another request.

@@ -28,7 +28,7 @@ func (x *exchange) connectH2C() (*upConn, error) {
 		IsOwner: x.attempts.IsSharded, LateRefusal: e.timing.lateRefusal,
 	})
 	if err != nil {
-		x.t.release(i, x.now(), unknownLatency)
+		x.releaseInstance(i, unknownLatency)
 		return nil, err
 	}
 	if isNew {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys/rounds"
 	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
@@ -72,6 +73,9 @@ type instance struct {
 	dialled         *socket.Tracker[*upConn]
 	allIdle         *idleCount
 	h2c             h2c.Pool
+	rounds          rounds.Gate[*roundTurn]
+	batchesResumeAt atomic.Int64  // see batchPause
+	suspect         chan struct{} // has a value while a suspect turn runs
 
 	mu    sync.Mutex
 	idle  []*upConn // the one used last is the last
@@ -156,7 +160,7 @@ func (k *picker) connectTo(u *upstream, now time.Duration, which reuse) (*upConn
 	defer cancel()
 	c, err := u.connect(ctx, e.clock, t.spec.Timeouts.Connect.Std())
 	if err != nil {
-		t.release(u.instance, e.clock.Now(), unknownLatency)
+		k.releaseInstance(u.instance, unknownLatency)
 	} else {
 		t.paused.Signal(math.MaxInt)
 	}

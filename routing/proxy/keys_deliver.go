@@ -31,8 +31,10 @@ func (x *exchange) deliver() (status int, err error) {
 		owner = x.up.id
 		if x.shard.turn != nil {
 			x.shard.turn.Instance.Store(&x.up.id)
+			a = x.attemptTurn()
+		} else {
+			a = x.attemptAtOwner()
 		}
-		a = x.attemptAtOwner()
 		took := x.now() - x.attemptAt
 		if a.status == durablekeys.StatusReads {
 			a.status, x.step = http.StatusOK, x.attempts.Next(a.outcome, retry.Allowance{})
@@ -110,6 +112,7 @@ func (x *exchange) countResponse(i *instance, status int, took time.Duration) {
 		i.stats.countLoad(took)
 	} else {
 		i.stats.count(status, took)
+		i.rounds.NoteReply(took)
 	}
 
 	switch {

@@ -28,6 +28,10 @@ type shardState struct {
 	turnID    string                // for the access log; "" unless the request is a turn or a run of one
 	// isOperator says that an operator has sent the request through the API. It suits either protocol.
 	isOperator bool
+	// isBatch says that the request carries turns, which have their own exchanges, and count as in flight in its place.
+	isBatch bool
+	// stopped is closed once nobody waits for the turn any more.
+	stopped <-chan struct{}
 
 	key    string
 	tenure tenure    // of the last choice; zero without a shard map

@@ -30,15 +30,15 @@ func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 		return fsm.Errorf(fsm.Unavailable, "group", run.Group, "has no durable keys")
 	}
 
-	r := &ownRequest{ctx: ctx, head: t.turnHead(run), body: run.JSON, shard: shardState{key: run.Key, turn: run, delivery: run.Delivery}, run: (*exchange).deliver}
-	r.shard.turnID = run.ID
+	r := &ownRequest{ctx: ctx, head: t.turnHead(run, "application/json"), body: run.JSON, shard: shardState{key: run.Key, turn: run, delivery: run.Delivery}, run: (*exchange).deliver}
+	r.shard.turnID, r.shard.stopped = run.ID, ctx.Done()
 	r.isRelayed, r.shard.isCounted = run.Kind == "", run.Kind == ""
 	_, err = p.sendOwn(t, r)
 	return err
 }
 
 // turnHead returns the head of a turn's request, without the fields of its shard.
-func (t *target) turnHead(run *durablekeys.Run) []byte {
+func (t *target) turnHead(run *durablekeys.Run, contentType string) []byte {
 	head := append(make([]byte, 0, 160+2*len(run.Trace)+2*len(run.TraceState)), "POST / HTTP/1.1\r\n"...)
 	head = http1.AppendField(head, "Host", t.ownHostFor(run.Key))
 	head = append(append(append(head, "User-Agent: paceline-"...), cmp.Or(run.Kind, "turn")...), "\r\n"...)
@@ -48,7 +48,7 @@ func (t *target) turnHead(run *durablekeys.Run) []byte {
 	if run.TraceState != "" {
 		head = http1.AppendField(head, durablekeys.TraceStateHeader, run.TraceState)
 	}
-	head = http1.AppendField(head, "Content-Type", "application/json")
+	head = http1.AppendField(head, "Content-Type", contentType)
 	head = header.AppendNumber(head, "Content-Length", uint64(len(run.JSON)))
 	return append(head, "\r\n"...)
 }
@@ -62,10 +62,14 @@ func (x *exchange) readTurnResponse(c *upConn) keyAttempt {
 	case err != nil:
 		return keyAttempt{outcome: o, status: http.StatusBadGateway, err: err}
 	}
+	return x.acceptReply(reply)
+}
 
-	x.shard.turn.Handles = c.inst.handles
+// acceptReply has the reply of x.up checked.
+func (x *exchange) acceptReply(reply []byte) keyAttempt {
+	x.shard.turn.Handles = x.up.handles
 	status, err := x.shard.turn.Accept(reply)
-	return keyAttempt{outcome: o, status: status, err: err}
+	return keyAttempt{outcome: retry.Answered, status: status, err: err}
 }
 
 // readReply reads the body of a response whose head has arrived. The outcome Answered comes with an error if it is no reply.
@@ -78,6 +82,18 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 		return append([]byte(nil), c.reader.Take(int(c.resp.Length))...), retry.Answered, nil
 	}
 
+	reply, o, err := x.readReplyBody(c)
+	if err == nil && endsByClosing(c) && endsEarly(reply) {
+		return nil, retry.CutOff, io.ErrUnexpectedEOF // without a length, only the JSON shows that the owner has died
+	}
+	return reply, o, err
+}
+
+// endsByClosing reports whether only the end of the connection ends a response.
+func endsByClosing(c *upConn) bool { return c.call == nil && c.resp.Body == http1.BodyUntilClose }
+
+// readReplyBody is readReply for a body that may come in parts, and have lines for the run's Progress.
+func (x *exchange) readReplyBody(c *upConn) ([]byte, retry.Outcome, error) {
 	body := replyBuffer{writeBuffer{claim: x.claim}, x.shard.turn.Progress}
 	c.startWait(x.attemptAt, false) // an owner may freeze between the head and the body
 	_, err := c.reader.CopyBody(&body, c.resp.Body, c.resp.Length, http1.CopyOptions{})
@@ -85,8 +101,6 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 	switch isCancelled := !c.endWait(); {
 	case isCancelled:
 		return nil, retry.Hung, errUnresponsive
-	case err == nil && c.call == nil && c.resp.Body == http1.BodyUntilClose && endsEarly(body.bytes):
-		return nil, retry.CutOff, io.ErrUnexpectedEOF // without a length, only the JSON shows that the owner has died
 	case err == nil:
 		return body.bytes, retry.Answered, nil
 	case isBad:

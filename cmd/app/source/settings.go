@@ -32,7 +32,9 @@ func (p *project) check(isAttached bool) error {
 
 // resources returns what the cluster gets: one instance of a template without a program, and the project's keyspaces.
 func (p *project) resources(hosts []string) ([]client.Description, error) {
-	template := fsm.Template{Name: p.template.Name, Driver: driverName, Turns: p.template.Turns, Handles: p.template.Handles, HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}
+	// The relay holds back and records single turns.
+	handles := slices.DeleteFunc(slices.Clone(p.template.Handles), func(work string) bool { return work == fsm.HandlesBatches })
+	template := fsm.Template{Name: p.template.Name, Driver: driverName, Turns: p.template.Turns, Handles: handles, HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}
 	group := fsm.Group{
 		Name: p.group.Name, Template: template.Name, MinSize: 1, MaxSize: 1, Desired: 1, Labels: p.group.Labels, Service: localService(p.group.Service, hosts),
 		Update: fsm.Update{MaxSurge: new(0), MaxUnavailable: 1, Bake: new(fsm.Duration(0)), Watch: new(fsm.Duration(0)), AutoRollback: new(false)},

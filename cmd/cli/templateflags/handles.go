@@ -15,6 +15,7 @@ var withoutHandling = map[string]string{
 	fsm.HandlesTasks:     "its tasks will wait",
 	fsm.HandlesGroups:    "messages from other groups will wait",
 	fsm.HandlesListeners: "its listeners will be closed",
+	fsm.HandlesBatches:   "each turn will be a request of its own",
 	fsm.HandlesQuestions: "turns that ask its keys will fail",
 }
 
