@@ -144,19 +144,24 @@ func (s Starter) render(source, service string) (name string, content []byte, er
 func (s Starter) expand(template, service string) string {
 	var text strings.Builder
 	for line := range strings.Lines(template) {
-		if rest, isConditional := strings.CutPrefix(line, "{{"); isConditional {
-			var list string
-			list, line, _ = strings.Cut(rest, "}}")
-			if names := strings.Fields(list); !slices.Contains(names, s.Name) && !slices.Contains(names, s.Example.Name) {
-				continue
-			}
-		}
-		text.WriteString(line)
+		text.WriteString(s.choose(line))
 	}
 
 	fields := strings.NewReplacer("{{Service}}", service, "{{Example}}", s.Example.Name,
 		"{{Tool}}", s.Tool, "{{Command}}", s.Command, "{{Test}}", s.Test, "{{Build}}", s.Build)
 	return fields.Replace(text.String())
+}
+
+// choose returns a line without the lists at its beginning, or "" unless each of them has the starter.
+func (s Starter) choose(line string) string {
+	for strings.HasPrefix(line, "{{") {
+		var list string
+		list, line, _ = strings.Cut(line[len("{{"):], "}}")
+		if names := strings.Fields(list); !slices.Contains(names, s.Name) && !slices.Contains(names, s.Example.Name) {
+			return ""
+		}
+	}
+	return line
 }
 
 func writeFile(path string, content []byte) error {

@@ -4,7 +4,7 @@ import { Buffer } from 'node:buffer'
 import { timingSafeEqual } from 'node:crypto'
 import { createServer } from 'node:http'
 import process from 'node:process'
-import { json } from 'node:stream/consumers'
+import { text } from 'node:stream/consumers'
 
 import { handle } from './handler.mjs'
 
@@ -33,6 +33,33 @@ function isFromNode({ headers }) {
   return given.length === secret.length && timingSafeEqual(given, secret)
 }
 
+/**
+ * Returns the reply to a turn, or undefined if the handler has failed.
+ * @param {string} turn
+ */
+async function run(turn) {
+  try {
+    return JSON.stringify(await handle(JSON.parse(turn)), refuseNaN)
+  } catch (error) {
+    console.error(error)
+  }
+}
+
+/**
+ * Runs the turns of a batch side by side, and sends each reply after its turn's label.
+ * @param {string} batch
+ * @param {import('node:http').ServerResponse} response
+ */
+async function respondToBatch(batch, response) {
+  const turns = batch.trimEnd().split('\n').map(async (line) => {
+    const space = line.indexOf(' ')
+    const reply = await run(line.slice(space))
+    response.write(`${line.slice(0, space)} ${reply ?? 'failed'}\n`)
+  })
+  await Promise.all(turns)
+  response.end()
+}
+
 const server = createServer(async (request, response) => {
   if (request.method !== 'POST') {
     response.writeHead(request.url === '/healthz' ? 200 : 404).end()
@@ -43,13 +70,14 @@ const server = createServer(async (request, response) => {
     return
   }
 
-  try {
-    const reply = await handle(await json(request))
-    response.end(JSON.stringify(reply, refuseNaN))
-  } catch (error) {
-    console.error(error)
-    response.writeHead(500).end()
+  const body = await text(request).catch(() => '') // the node may close the connection
+  if (request.headers['content-type'] === 'text/x-paceline-batch') {
+    await respondToBatch(body, response)
+    return
   }
+  const reply = await run(body)
+  response.statusCode = reply === undefined ? 500 : 200
+  response.end(reply)
 })
 
 server.listen(Number(process.env.PORT ?? 8080), process.env.PACELINE_ADDRESS ?? '127.0.0.1')

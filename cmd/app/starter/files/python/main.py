@@ -4,6 +4,7 @@ import hmac
 import json
 import os
 import traceback
+from concurrent.futures import ThreadPoolExecutor, wait
 from http.server import BaseHTTPRequestHandler
 from socket import AF_INET, AF_INET6
 from socketserver import ThreadingTCPServer
@@ -13,6 +14,22 @@ from handler import handle
 
 HOST = os.environ.get("PACELINE_ADDRESS", "127.0.0.1")
 PORT = int(os.environ.get("PORT", "8080"))
+WORKERS = ThreadPoolExecutor(max_workers=1000)
+
+
+def run(turn: bytes) -> bytes | None:
+    """Return the reply to a turn, or None if the handler has failed."""
+    try:
+        return json.dumps(handle(json.loads(turn)), allow_nan=False).encode()
+    except Exception:
+        traceback.print_exc()
+        return None
+
+
+def run_line(line: bytes) -> bytes:
+    """Return the response to a line of a batch. Both begin with the turn's label."""
+    label, turn = line.split(b" ", 1)
+    return b"%s %s\n" % (label, run(turn) or b"failed")
 
 
 class Turns(BaseHTTPRequestHandler):
@@ -28,14 +45,26 @@ class Turns(BaseHTTPRequestHandler):
             self.respond(403)
             return
 
-        try:
-            turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            reply = json.dumps(handle(turn), allow_nan=False).encode()
-        except Exception:
-            traceback.print_exc()
-            self.respond(500)
-        else:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.headers["Content-Type"] == "text/x-paceline-batch":
+            self.respond_to_batch(body.splitlines())
+        elif reply := run(body):
             self.respond(200, reply)
+        else:
+            self.respond(500)
+
+    def respond_to_batch(self, lines: list[bytes]) -> None:
+        """Run the turns side by side, and every 2 ms send the replies that are ready."""
+        running = {WORKERS.submit(run_line, line) for line in lines}
+        self.send_response_only(200)
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        while running:
+            self.wfile.flush()
+            done, running = wait(running, timeout=0.002)
+            if chunk := b"".join(turn.result() for turn in done):
+                self.wfile.write(b"%x\r\n%s\r\n" % (len(chunk), chunk))
+        self.wfile.write(b"0\r\n\r\n")
 
     def is_from_node(self) -> bool:
         """Check the instance's secret. Without one, as in a debugger, refuse only web pages."""
