@@ -17,6 +17,17 @@ const (
 	timerPrefix = "timer-"
 )
 
+// The prefixes of the keys whose turns take napTime or callTime, and of those with a value of bigValueBytes.
+const (
+	napPrefix  = "nap-"
+	callPrefix = "wait5ms-"
+	bigPrefix  = "100KB-"
+
+	napTime       = 50 * time.Millisecond
+	callTime      = 5 * time.Millisecond
+	bigValueBytes = 100_000
+)
+
 const (
 	// slowTaskTime is how long a slow task runs, unless the measurement ends sooner.
 	slowTaskTime = time.Minute
@@ -44,6 +55,13 @@ func replyWithTasks(ctx context.Context, turn taskTurn) any {
 		return slowTurn(ctx, turn)
 	case strings.HasPrefix(turn.Key, timerPrefix):
 		return timerTurn(turn, time.Now())
+	case strings.HasPrefix(turn.Key, napPrefix):
+		time.Sleep(napTime)
+	case strings.HasPrefix(turn.Key, callPrefix):
+		time.Sleep(callTime)
+	case strings.HasPrefix(turn.Key, bigPrefix):
+		count := turn.Values.Count + 1
+		return jsonObject{"values": jsonObject{"count": count, "data": strings.Repeat(string(rune('a'+count%26)), bigValueBytes)}, "body": count}
 	}
 	return countTurn(counterTurn{Method: turn.Method, Values: counterValues{turn.Values.Count}})
 }

@@ -52,6 +52,11 @@ func serveTurns[Turn, Reply any](handle func(context.Context, Turn) Reply) http.
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("POST /{$}", func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Content-Type") == "text/x-paceline-batch" {
+			serveBatch(w, r, handle)
+			return
+		}
+
 		var turn Turn
 		if err := json.NewDecoder(r.Body).Decode(&turn); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)

@@ -28,6 +28,7 @@ type durableOptions struct {
 	systems, sections    []string
 	listenerParts        []string
 	languages            []string
+	loads                string
 	reps, trials, keys   int
 	posts                int
 	warm, window         time.Duration
@@ -35,7 +36,7 @@ type durableOptions struct {
 	log                  func(format string, args ...any)
 }
 
-// durableSection is one part of the comparison. Only "writes" and "listeners" have peers, and "starters" has the last release.
+// durableSection is one part of the comparison. Only "writes" and "listeners" have peers, and "release" and "starters" have the last release.
 type durableSection struct {
 	name    string
 	measure func(ctx context.Context, o *durableOptions, r *report) error
@@ -44,6 +45,7 @@ type durableSection struct {
 func durableSections() []durableSection {
 	return []durableSection{
 		{"writes", compareStacks},
+		{"release", compareWithRelease},
 		{"starters", compareStarters},
 		{"owner", onBothProtocols(ownerKilled.measure)},
 		{"machine", onBothProtocols(machineKilled.measure)},
@@ -73,10 +75,12 @@ func onBothProtocols(measure func(ctx context.Context, o *durableOptions, name s
 }
 
 // isOnKeys reports whether a stack is one of Paceline's.
-func isOnKeys(name string) bool { return name == stackTurns || name == ours }
+func isOnKeys(name string) bool { return hasTurns(name) || name == ours }
+
+func hasTurns(name string) bool { return name == stackTurns || name == stackBatches }
 
 // hasReceipts reports whether a stack counts a repeated request once.
-func hasReceipts(name string) bool { return name == stackTurns || name == peerStrictRedis }
+func hasReceipts(name string) bool { return hasTurns(name) || name == peerStrictRedis }
 
 // runDurable is "paceline-bench durable".
 func runDurable(ctx context.Context, args []string) error {
@@ -115,7 +119,7 @@ func runDurable(ctx context.Context, args []string) error {
 
 func parseDurable(args []string) (*durableOptions, error) {
 	names, partNames := namesOfSections(durableSections()), namesOfSections(listenerParts())
-	stacks := []string{stackTurns, ours, peer, peerRedis, peerStrictRedis}
+	stacks := []string{stackBatches, stackTurns, ours, peer, peerRedis, peerStrictRedis}
 
 	o := &durableOptions{log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }}
 	f := flag.NewFlagSet("durable", flag.ContinueOnError)
@@ -128,6 +132,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	parts := f.String("run", strings.Join(usual, ","), "which sections to run; there is also disk, which needs root, half an hour and 35 GB")
 	ofListeners := f.String("listeners", strings.Join(partNames, ","), "which parts of the section listeners to run")
 	languages := f.String("starters", strings.Join(namesOfStarters(), ","), "which starters the section starters runs")
+	f.StringVar(&o.loads, "loads", "", "the end of the names of the loads that the sections writes and release run, such as \"c=64 keys=10000\"; all by default")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
 	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader; the section listeners makes half as many trials")
@@ -209,7 +214,7 @@ func (o *durableOptions) startCounters(ctx context.Context) (*counterCluster, er
 
 func (o *durableOptions) startStackOnKeys(ctx context.Context, name string) (*counterCluster, error) {
 	system := o.paceline
-	system.hasTurns = name == stackTurns
+	system.hasTurns, system.hasBatches = hasTurns(name), name == stackBatches
 	return startCounterCluster(ctx, &system, o.self, o.dir)
 }
 
@@ -224,13 +229,13 @@ func printStacks(w io.Writer, r *report) error {
 	}
 
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintf(t, "section\twhat\tunit\t%s\tturns\t%s\tstorage protocol\t%s\t\n", strings.Join(peers, "\t"), ratios, ratios)
+	_, _ = fmt.Fprintf(t, "section\twhat\tunit\t%s\tbatches\t%s\tturns\t%[2]s\tstorage protocol\t%[2]s\t\n", strings.Join(peers, "\t"), ratios)
 	for _, row := range rows {
 		cells := []string{row.Section, row.Name, row.Unit}
 		for _, name := range peers {
 			cells = append(cells, figure(row.Result, name))
 		}
-		for _, name := range []string{stackTurns, ours} {
+		for _, name := range []string{stackBatches, stackTurns, ours} {
 			cells = append(cells, figure(row.Result, name))
 			for _, to := range peers {
 				cells = append(cells, ratioIn(row, name, to))
@@ -247,13 +252,16 @@ func hasBaseline(row Row) bool { return len(row.Values[baseline]) > 0 }
 func printAgainstRelease(w io.Writer, r *report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if slices.ContainsFunc(r.rows(), hasBaseline) {
-		_, _ = fmt.Fprintf(t, "\nsection\twhat\tunit\t%s\tturns\tratio (95%%)\t\n", release.Latest().Version)
+		_, _ = fmt.Fprintf(t, "\nsection\twhat\tunit\t%s\tturns\tratio (95%%)\tbatches\tratio (95%%)\t\n", release.Latest().Version)
 	}
 	for _, row := range r.rows() {
 		if !hasBaseline(row) {
 			continue
 		}
-		cells := []string{row.Section, row.Name, row.Unit, figure(row.Result, baseline), figure(row.Result, stackTurns), ratioToBaseline(row, stackTurns)}
+		cells := []string{row.Section, row.Name, row.Unit, figure(row.Result, baseline)}
+		for _, name := range []string{stackTurns, stackBatches} {
+			cells = append(cells, figure(row.Result, name), ratioToBaseline(row, name))
+		}
 		_, _ = fmt.Fprintln(t, strings.Join(cells, "\t")+"\t")
 	}
 

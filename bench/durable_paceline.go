@@ -70,6 +70,9 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 		store = storeDurable
 	}
 
+	if system.hasBatches {
+		c.name = stackBatches
+	}
 	c.useTLS(system.certs)
 
 	if err == nil {
@@ -115,6 +118,10 @@ func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
 	if store == storeTasks {
 		template["turns"], template["handles"] = true, []string{"tasks"}
 		route["taskConcurrency"] = slowTasks
+	}
+	if c.name == stackBatches {
+		handles, _ := template["handles"].([]string)
+		template["handles"] = append(handles, "batches")
 	}
 
 	type resource struct {

@@ -34,7 +34,7 @@ type stack struct {
 func (s *stack) connect(addresses ...string) {
 	s.ledger = newLedger()
 	for _, address := range addresses {
-		s.fronts = append(s.fronts, newPaceConn(address, saturationConns))
+		s.fronts = append(s.fronts, newPaceConn(address, manyClients))
 	}
 }
 

@@ -16,6 +16,10 @@ type counterLoad struct {
 	clients, keys int
 	// isIdempotent gives each request a new Idempotency-Key, which only the stacks with receipts honour.
 	isIdempotent bool
+	// prefix begins the keys, and chooses the handler of the service with tasks.
+	prefix string
+	// nappers is the number of further clients, whose turns take napTime, and are not measured.
+	nappers int
 }
 
 // counterLoads end with the Idempotency-Key, because its receipts stay in memory for the rest of the run.
@@ -29,15 +33,20 @@ var counterLoads = []counterLoad{
 
 func (l counterLoad) String() string {
 	name := fmt.Sprintf("c=%d keys=%d", l.clients, l.keys)
-	if l.isIdempotent {
+	switch {
+	case l.isIdempotent:
 		return name + " Idempotency-Key"
+	case l.prefix != "":
+		return name + " " + strings.TrimSuffix(l.prefix, "-")
+	case l.nappers > 0:
+		return fmt.Sprintf("%s beside %d slow", name, l.nappers)
 	}
 	return name
 }
 
 // write sends one request of the load.
 func (l counterLoad) write(s *stack, client int) error {
-	key := counterKey(rand.N(l.keys))
+	key := l.prefix + counterKey(rand.N(l.keys))
 	if l.isIdempotent {
 		return s.add(client, key, headerField{"Idempotency-Key", strconv.FormatUint(rand.Uint64(), 16)})
 	}
@@ -67,8 +76,16 @@ func compareStacks(ctx context.Context, o *durableOptions, r *report) error {
 		stacks = append(stacks, s)
 	}
 
-	for _, load := range counterLoads {
-		if err := o.alternate(ctx, stacks, comparison{"writes", load.String(), load}, r); err != nil {
+	return o.compareLoads(ctx, stacks, "writes", counterLoads, r)
+}
+
+// compareLoads measures each chosen load on running stacks, and then checks their ledgers.
+func (o *durableOptions) compareLoads(ctx context.Context, stacks []*stack, section string, loads []counterLoad, r *report) error {
+	for _, load := range loads {
+		if !strings.HasSuffix(load.String(), o.loads) {
+			continue
+		}
+		if err := o.alternate(ctx, stacks, comparison{section, load.String(), load}, r); err != nil {
 			return err
 		}
 	}
@@ -124,6 +141,7 @@ func (s *stack) fill() error {
 func (s *stack) measure(o *durableOptions, c comparison, rep int, r *report) error {
 	load := c.load
 	write := func(client, i int) error { return load.write(s, client+i) }
+	defer s.startNappers(load.nappers)()
 	closedLoop(load.clients, 0, o.warm, write)
 
 	var res *loadResult

@@ -33,6 +33,8 @@ type paceline struct {
 	isProxy, hasKeysPort bool
 	// hasTurns runs the counter service with turns, and not with the storage protocol.
 	hasTurns bool
+	// hasBatches declares batches for a service with turns.
+	hasBatches bool
 	// hasTasks runs the service with turns that also has checkouts, slow tasks and timers.
 	hasTasks bool
 	// hasListeners runs the chat with turns instead of a counter.
