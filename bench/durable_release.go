@@ -24,7 +24,7 @@ var releaseLoads = []counterLoad{
 	{clients: manyClients, keys: readKeys},
 	{clients: saturationConns, keys: readKeys, prefix: callPrefix},
 	{clients: 1, keys: readKeys, prefix: orderPrefix},
-	{clients: saturationConns, keys: 500, prefix: bigPrefix},
+	{clients: 8, keys: 100, prefix: bigPrefix},
 }
 
 // compareWithRelease measures one Go program on the last release's nodes, and on today's with and without batches.
