@@ -64,7 +64,7 @@ func NewRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 		refuseOnWindows(agent, dev, demo, recovery, inPlace, network)
 	}
 
-	root.AddCommand(agent, keygenCommand(), newCommand(), docsCommand(), dev, demo, recovery, inPlace, network, sampleCommand())
+	root.AddCommand(agent, keygenCommand(), newCommand(), flowCommand(), docsCommand(), dev, demo, recovery, inPlace, network, sampleCommand())
 	groupCommands(root)
 	return root
 }

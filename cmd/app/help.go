@@ -11,7 +11,7 @@ var topics = []struct {
 	title    string
 	commands []string
 }{
-	{"Programs", []string{"artifact", "cron", "deploy", "dev", "exec", "group", "instance", "logs", "new", "rollout", "run", "runs", "secret", "template"}},
+	{"Programs", []string{"artifact", "cron", "deploy", "dev", "exec", "flow", "group", "instance", "logs", "new", "rollout", "run", "runs", "secret", "template"}},
 	{"Declarative files", []string{"apply", "compose", "convert", "export", "plan"}},
 	{"Scaling", []string{"autoscaler", "backtest", "cost", "decision", "history", "metrics", "policy", "pool"}},
 	{"Traffic", []string{"certificate", "service", "session"}},

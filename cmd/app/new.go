@@ -26,7 +26,7 @@ func newCommand() *cobra.Command {
 		Long: `Create the folder NAME with a shopping cart whose state survives the loss of a machine.
 With --example chat, it is a chat with its page, whose WebSockets stay open through a deploy.
 
-It has a handler, a few lines of web server, a unit test that needs no cluster, and the settings
+It has a handler, a few lines of web server, tests that need no cluster, and the settings
 in paceline.yaml. It uses only the language's standard library; "paceline docs folders" shows how
 to add dependencies. NAME is also the name of the service. If the folder exists, nothing is written.`,
 		Example: `  paceline new cart --lang python

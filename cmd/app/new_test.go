@@ -39,7 +39,7 @@ func TestNewWritesEachStarter(t *testing.T) {
 		}
 	}
 
-	for _, name := range []string{"go/main.go", "go/handler.go", "go/handler_test.go"} {
+	for _, name := range []string{"go/main.go", "go/handler.go", "go/handler_test.go", "go/flow_test.go"} {
 		source, err := os.ReadFile(name)
 		formatted, _ := format.Source(source)
 		if err != nil || !bytes.Equal(source, formatted) {
