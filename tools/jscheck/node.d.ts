@@ -7,6 +7,11 @@ declare module 'node:buffer' {
 
 declare module 'node:child_process' {
   export function execFile(file: string, args: string[], done: (error: Error | null) => void): void
+  export function spawn(file: string, args: string[], options: { cwd: URL; stdio: string[] }): {
+    stdin: { write(chunk: string): boolean; end(): void }
+    stdout: unknown
+  }
+  export function spawnSync(file: string, args: string[]): { error?: Error }
 }
 
 declare module 'node:crypto' {
@@ -49,6 +54,10 @@ declare module 'node:process' {
     on(signal: `SIG${string}`, listener: () => void): void
   }
   export default process
+}
+
+declare module 'node:readline' {
+  export function createInterface(options: { input: unknown }): AsyncIterable<string>
 }
 
 declare module 'node:stream/consumers' {

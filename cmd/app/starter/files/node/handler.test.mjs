@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import test from 'node:test'
 
+import { startFlow, whyNoFlow } from './flow.mjs'
 import { handle } from './handler.mjs'
 
 const turn = { kind: 'request', method: 'GET', body: null, values: {} }
@@ -27,4 +28,14 @@ test('the alarm empties the cart', () => {
 
 test('an unknown message is refused', () => {
   assert.deepEqual(handle({ ...turn, kind: 'message' }), { status: 400 })
+})
+
+test('each cart keeps its items for a day', { skip: whyNoFlow }, async (t) => {
+  const flow = startFlow(t, handle)
+  await flow.request('anna', 'POST', '/carts/anna/items', { body: { name: 'tea' } })
+  assert.deepEqual((await flow.request('anna', 'GET', '/carts/anna')).body, { items: ['tea'] })
+  assert.deepEqual((await flow.request('ben', 'GET', '/carts/ben')).body, { items: [] })
+
+  await flow.wait(24 * 60 * 60)
+  assert.deepEqual((await flow.request('anna', 'GET', '/carts/anna')).body, { items: [] })
 })

@@ -4,6 +4,7 @@
 if (is_file(__DIR__ . '/vendor/autoload.php')) { // Composer's packages
     require __DIR__ . '/vendor/autoload.php';
 }
+require __DIR__ . '/flow.php';
 require __DIR__ . '/handler.php';
 
 function turn(array $fields = []): array
@@ -32,5 +33,15 @@ $reply = handle(turn(['kind' => 'alarm', 'values' => ['items' => ['tea']]]));
 check('the alarm empties the cart', $reply['values'], ['items' => null]);
 
 check('an unknown message is refused', handle(turn(['kind' => 'message'])), ['status' => 400]);
+
+if (Flow::isAvailable()) {
+    $flow = new Flow('handle');
+    $flow->request('anna', 'POST', '/carts/anna/items', body: ['name' => 'tea']);
+    check('a cart keeps its items', $flow->request('anna', 'GET', '/carts/anna')['body'], ['items' => ['tea']]);
+    check('another cart is empty', $flow->request('ben', 'GET', '/carts/ben')['body'], ['items' => []]);
+
+    $flow->wait(24 * 60 * 60);
+    check('a cart is empty after a day', $flow->request('anna', 'GET', '/carts/anna')['body'], ['items' => []]);
+}
 
 require __DIR__ . '/saved_turns_test.php';

@@ -3,6 +3,7 @@ import unittest
 from typing import Any
 
 import dependencies  # noqa: F401 (it must precede the handler's imports)
+from flow import Flow
 from handler import handle
 
 
@@ -28,3 +29,12 @@ class CartTest(unittest.TestCase):
 
     def test_an_unknown_message_is_refused(self) -> None:
         self.assertEqual(handle(turn(kind="message")), {"status": 400})
+
+    def test_each_cart_keeps_its_items_for_a_day(self) -> None:
+        flow = Flow(self, handle)
+        flow.request("anna", "POST", "/carts/anna/items", body={"name": "tea"})
+        self.assertEqual(flow.request("anna", "GET", "/carts/anna")["body"], {"items": ["tea"]})
+        self.assertEqual(flow.request("ben", "GET", "/carts/ben")["body"], {"items": []})
+
+        flow.wait(24 * 60 * 60)
+        self.assertEqual(flow.request("anna", "GET", "/carts/anna")["body"], {"items": []})
