@@ -14,7 +14,8 @@ IDLE_SECONDS = float(environ.get("IDLE_SECONDS", 24 * 60 * 60))
 
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
     cart = turn["values"].get("cart")
-    if turn.get("from") == turn["key"] and isinstance(turn["body"], str):  # its own timer
+    is_own_message = turn["kind"] == "message" and turn.get("from") == turn["key"]
+    if is_own_message and isinstance(turn["body"], str):  # its timer
         return expire(turn, cart)
     if turn["kind"] != "request":  # an unknown message waits for a version that knows it
         return {"status": 400}

@@ -8,7 +8,7 @@ function handle({ kind, from, fromGroup, body, values: { count = 0, total = 0 } 
     return { body: { invoices: count, total } }
   }
   const isInvoice = Number.isInteger(body?.total) && !('type' in body)
-  if (fromGroup !== 'checkout' || !isInvoice) {
+  if (kind !== 'message' || fromGroup !== 'checkout' || !isInvoice) {
     return { status: 400 } // an unknown message waits for a version that knows it
   }
 

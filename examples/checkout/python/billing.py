@@ -12,7 +12,7 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
 
     body = turn["body"] if isinstance(turn["body"], dict) else {}
     is_invoice = type(body.get("total")) is int and "type" not in body
-    if turn.get("fromGroup") != "checkout" or not is_invoice:
+    if turn["kind"] != "message" or turn.get("fromGroup") != "checkout" or not is_invoice:
         return {"status": 400}  # an unknown message waits for a version that knows it
 
     invoice = {"order": turn["from"], "total": body["total"]}
