@@ -65,6 +65,7 @@ func TestProgramsWithTurns(t *testing.T) {
 				t.Run("keeps its connections", func(t *testing.T) { keepsConnections(t, url, http.MethodPost, "/", fmt.Sprintf(messageTurn, "null")) })
 			}
 			t.Run("refuses an unknown message", func(t *testing.T) { refusesUnknownMessages(t, url) })
+			t.Run("refuses an unknown kind", func(t *testing.T) { refusesUnknownKinds(t, url) })
 			if strings.HasPrefix(name, "bank") {
 				t.Run("credits a payment", func(t *testing.T) { acceptsMessage(t, url, `{"to": "anna", "amount": 5}`, "balance", 105) })
 			}
@@ -77,21 +78,41 @@ func TestProgramsWithTurns(t *testing.T) {
 	}
 }
 
-func TestTheCheckoutRefusesOnlyUnknownMessages(t *testing.T) {
+func TestTheCheckoutAndTheBookingsRefuseOnlyUnknownTurns(t *testing.T) {
 	tier.Require(t, tier.CI)
 	for path, tool := range map[string]string{
-		"python/checkout.py": "python3", "python/billing.py": "python3", "node/checkout.mjs": "node", "node/billing.mjs": "node",
+		"checkout/python/checkout.py": "python3", "checkout/python/billing.py": "python3",
+		"checkout/node/checkout.mjs": "node", "checkout/node/billing.mjs": "node",
+		"booking/account.py": "python3", "booking/booking.py": "python3",
 	} {
 		t.Run(path, func(t *testing.T) {
-			program := example("checkout/"+path, tool)(t)
+			program := example(path, tool)(t)
 			t.Run("refuses forged turns", func(t *testing.T) { refusesForgedTurns(t, program) })
 
 			url := start(t, program, "127.0.0.1")
 			refusesUnknownMessages(t, url)
+			refusesUnknownKinds(t, url)
 			keepsConnections(t, url, http.MethodPost, "/", fmt.Sprintf(messageTurn, "null"))
 			if strings.Contains(path, "billing") {
 				acceptsMessage(t, url, `{"customer": "anna", "total": 5}`, "total", 5)
 			}
+		})
+	}
+}
+
+func TestTheChatsRefuseUnknownKinds(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for _, l := range starter.Languages {
+		if !starter.Chat.ExistsIn(l) {
+			continue
+		}
+
+		t.Run(l.Name, func(t *testing.T) {
+			tier.RequireProgram(t, l.Tool)
+			dir := filepath.Join(t.TempDir(), "chat")
+			_, err := starter.Starter{Language: l, Example: starter.Chat}.Write(dir)
+			must(t, err)
+			refusesUnknownKinds(t, start(t, filepath.Join(dir, l.Command), "127.0.0.1"))
 		})
 	}
 }
@@ -247,6 +268,21 @@ func refusesUnknownMessages(t *testing.T, url string) {
 		err := json.Unmarshal([]byte(text), &reply)
 		if err != nil || reply["status"] != 400.0 || reply["values"] != nil {
 			t.Errorf("the message %s gets the reply %s", body, text)
+		}
+	}
+}
+
+// refusesUnknownKinds sends bodies that the programs accept in a message. A 200 to a question would pass for a valid session.
+func refusesUnknownKinds(t *testing.T, url string) {
+	const turn = `{"kind": %q, "key": "anna", "id": "1", "method": "", "from": "anna", "fromGroup": "checkout", "values": {}, "reads": [], "body": %s}`
+	for _, kind := range []string{"question", "of-a-later-release"} {
+		for _, body := range []string{`{"to": "anna", "amount": 5, "total": 5}`, `"hello"`} {
+			_, text := send(t, http.MethodPost, url, fmt.Sprintf(turn, kind, body))
+
+			var reply struct{ Status int }
+			if err := json.Unmarshal([]byte(text), &reply); err != nil || reply.Status/100 != 4 {
+				t.Errorf("the kind %s with %s gets the reply %s", kind, body, text)
+			}
 		}
 	}
 }
