@@ -37,7 +37,7 @@ def handle(turn):
     return open_listener(turn) if turn["kind"] == "open" else {} if turn["kind"] == "close" else handle_others(turn)
 `
 	const start = "paceline dev ./todo &\n"
-	edits := "sed -i 's/^turns: true/&\\nhandles: [questions, listeners]/' todo/paceline.yaml\ncat >todo/handler.py <<'END'\n" + handler + "END\n"
+	edits := "sed -i 's/^handles: .batches/&, questions, listeners/' todo/paceline.yaml\ncat >todo/handler.py <<'END'\n" + handler + "END\n"
 	commands := strings.Replace(commandsOfGuide(page), start, edits+start+"until_ok responds 401 localhost:7780/api/nobody\n", 1)
 
 	out := alone(t, within+loudCurl+commands+`

@@ -101,7 +101,7 @@ func TestStartersRunAFlow(t *testing.T) {
 	t.Parallel()
 	inCI(t)
 	const create = `paceline new shop --lang "$0"; paceline new accounts --lang "$0"
-sed -i 's/^turns: true/&\nhandles: [groups, questions]/; s/^    durable: true/&\n    senders: [shop]/' accounts/paceline.yaml`
+sed -i '/^handles:/d; s/^turns: true/&\nhandles: [groups, questions]/; s/^    durable: true/&\n    senders: [shop]/' accounts/paceline.yaml`
 	const want = `[{"status":200,"body":{"from":"first"}},{"entries":[{"key":"first","at":[7],"body":null}],"more":false,"cursor":null}]`
 
 	for lang, program := range flowPrograms {

@@ -1,4 +1,4 @@
-"""The web server of both services. It is that of the Python starter."""
+"""The web server of both services, which passes each turn to a handler."""
 import hmac
 import json
 import os

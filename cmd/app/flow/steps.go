@@ -99,7 +99,11 @@ func (f *flow) askTest(run *durablekeys.Run) ([]byte, error) {
 	if err := json.NewEncoder(f.out).Encode(output{Group: run.Group, Turn: run.JSON}); err != nil {
 		return nil, err
 	}
-	return f.in.ReadBytes('\n')
+	reply, err := f.in.ReadBytes('\n')
+	if err != nil {
+		return nil, errors.New("the input has ended without a line with the reply")
+	}
+	return reply, nil
 }
 
 // encode returns a request as a proxy would pass it on.
