@@ -54,7 +54,7 @@ func (d *durableService) template(release int) fsm.Template {
 	t.Name, t.Labels = durableGroup, map[string]string{"release": itoa(release)}
 	t.Turns = d.w.opt.Turns
 	if t.Turns {
-		t.Handles = []string{fsm.HandlesTasks, fsm.HandlesGroups, fsm.HandlesListeners}
+		t.Handles = []string{fsm.HandlesTasks, fsm.HandlesGroups, fsm.HandlesListeners, fsm.HandlesQuestions}
 	}
 	return t
 }

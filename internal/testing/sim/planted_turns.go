@@ -58,6 +58,7 @@ func TurnBugs() []Bug {
 		BugEarlyLateResponse, BugSecondResponse,
 		BugEarlyTask, BugSecondResult,
 		BugEarlyPublish, BugGapAfterLeader, BugLostClosing, BugUncountedFrame,
+		BugStaleShard, BugLostEntry, BugUnerasedEntry,
 	}
 }
 

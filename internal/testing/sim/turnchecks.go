@@ -9,6 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/listledger"
 )
 
 // The checks of turns, beside linearizability, nothingIsLeft and those of alarms.
@@ -47,6 +48,7 @@ type TurnStats struct {
 	// Results counts the tasks whose results were checked.
 	Results   int
 	Listeners ListenerStats
+	Bookings  listledger.Stats
 }
 
 func (s *TurnStats) add(o TurnStats) {
@@ -72,6 +74,7 @@ func (s *TurnStats) add(o TurnStats) {
 	s.ToOtherGroups += o.ToOtherGroups
 	s.Results += o.Results
 	s.Listeners.add(o.Listeners)
+	s.Bookings.Add(o.Bookings)
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}

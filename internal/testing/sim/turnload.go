@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/listledger"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
@@ -41,6 +42,7 @@ type turnLoad struct {
 	ledger    ledgerLoad
 	tasks     taskLoad
 	listeners listenerLoad
+	bookings  bookingLoad
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -52,6 +54,7 @@ func newTurnLoad(w *World) *turnLoad {
 	t.ledger.t = t
 	t.tasks.t, t.tasks.runs = t, map[string][]taskRun{}
 	t.listeners.t, t.listeners.program.t = t, t
+	t.bookings = bookingLoad{t, listledger.New(w.violate)}
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
@@ -59,7 +62,7 @@ func newTurnLoad(w *World) *turnLoad {
 		env.WrapTurnCluster = t.ledger.plantInCluster
 		env.InternalPorts = openPorts{m}
 		env.WrapTurnStore = func(s turns.Store) turns.Store {
-			return t.plantInStore(t.plantInTasks(flakyStore{t.plantInListeners(t.desks.plant(s)), t}))
+			return t.plantInStore(t.plantInTasks(flakyStore{t.plantInListeners(t.desks.plant(t.plantInIndex(s))), t}))
 		}
 	}
 	return t
@@ -77,6 +80,9 @@ func (t *turnLoad) run(ctx context.Context) {
 	}
 	if t.hasListeners() {
 		t.requests.Go(func() { t.listeners.run(ctx) })
+	}
+	if t.hasBookings() {
+		t.requests.Go(func() { t.bookings.run(ctx) })
 	}
 	t.operate(ctx, t.sendRequests)
 }
@@ -214,6 +220,10 @@ func (t *turnLoad) finish(ctx context.Context) {
 	defer cancel()
 
 	_ = pause(limit, 2*longestStall) // for the turns whose clients have given up
+	if t.hasBookings() {
+		t.bookings.audit(ctx)
+	}
+
 	left := t.leftOvers(ctx)
 	for len(left) > 0 && pause(limit, time.Second) == nil {
 		left = t.leftOvers(ctx)
@@ -252,7 +262,7 @@ func (t *turnLoad) readLast(key string) *turnRun {
 }
 
 // leftOvers returns the stored entries that do not expire, other than the heads, values and floors of keys, and receipt clocks.
-// They are outboxes, pairs, messages, receipts, alarms, tasks or listeners.
+// They are outboxes, pairs, messages, receipts, alarms, tasks, listeners, or entries of indexes.
 func (t *turnLoad) leftOvers(ctx context.Context) (names []string) {
 	note := func(page []*store.Entry) error {
 		for _, e := range page {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/listledger"
 )
 
 const (
@@ -55,6 +56,9 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	}
 	if isRoom(turn.Key) {
 		handle, turn.Handles = p.t.listeners.program.handle, []string{fsm.HandlesListeners}
+	}
+	if listledger.IsOwnKey(turn.Key) {
+		handle, turn.Handles = p.t.bookings.handle, []string{fsm.HandlesQuestions}
 	}
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/testing/listledger"
 	"github.com/pacelinehq/paceline/internal/testing/sim"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
@@ -38,7 +39,7 @@ func TestTurns(t *testing.T) {
 
 	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Results, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	common = min(common, slices.Min(s.Late[:]))
-	common = min(common, s.ToOtherGroups)
+	common = min(common, s.ToOtherGroups, s.Bookings.Least(), s.Bookings.Unknown)
 	l := s.Listeners
 	common = min(common, l.Opened, l.Frames, l.Delivered, l.CaughtUp, l.AcrossLeaders, l.ByProgram)
 	rare := min(l.Lost, l.OfDeadNodes, s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
@@ -81,6 +82,10 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugGapAfterLeader: {"a listener gets everything once and in order"},
 	sim.BugLostClosing:    {"a listener has exactly one closing turn"},
 	sim.BugUncountedFrame: {"frames take effect once and in order"},
+
+	sim.BugStaleShard:    {listledger.ListsAreComplete, listledger.ListsAreCurrent},
+	sim.BugLostEntry:     {listledger.ListsAreComplete, listledger.CountsAreRight},
+	sim.BugUnerasedEntry: {listledger.ErasuresAreWhole},
 }
 
 // needLostLeader are the bugs that show only when a leader is lost.
