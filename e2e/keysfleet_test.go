@@ -101,7 +101,12 @@ func (f *keysFleet) reshard(keyspace string, shards int) {
 func (f *keysFleet) fault(what string, n *node, begin, repair func()) {
 	f.t.Helper()
 	f.giveKeysTo(n)
+	f.outlast(what, n, begin, repair)
+}
 
+// outlast is [keysFleet.fault] for a machine that need not own keys.
+func (f *keysFleet) outlast(what string, n *node, begin, repair func()) {
+	f.t.Helper()
 	begin()
 	f.down(n)
 	f.clients.awaitResponses(func(client int) bool { return f.nodes[client%len(f.nodes)] != n })
