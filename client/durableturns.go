@@ -29,7 +29,7 @@ type DurableTurn struct {
 	KeyBase64 string `json:"keyBase64,omitempty"`
 	// ID is the one that the program has got. All tries of a turn have the same.
 	ID string `json:"id"`
-	// Kind is "request", "message", "alarm", "task", "result", "open", "frame" or "close".
+	// Kind is "request", "message", "question", "alarm", "task", "result", "open", "frame" or "close".
 	Kind string `json:"kind"`
 	// Cause describes it in words, such as "POST /carts/anna" or "message from anna".
 	Cause string `json:"cause"`
@@ -54,6 +54,8 @@ type DurableTurn struct {
 	ProgramSeconds float64 `json:"programSeconds"`
 	// CommitSeconds is how long it has waited for its commit.
 	CommitSeconds float64 `json:"commitSeconds"`
+	// ReadSeconds is how long it has waited for answers and for indexes; omitted if it has read neither.
+	ReadSeconds float64 `json:"readSeconds,omitempty"`
 
 	// Result is "committed", "failed", "deferred" if it was committed and has left its response to a later turn, "read" if it has
 	// responded without a commit, "replayed" if it had taken effect before, or "unknown" if its node has not learnt whether it was committed.
@@ -75,7 +77,7 @@ type DurableTurn struct {
 	Indexes []string `json:"indexes,omitempty"`
 	// Alarm is "set" or "cancelled" if its reply has done that.
 	Alarm string `json:"alarm,omitempty"`
-	// Started has the messages that it has sent, the tasks that it has started, and the listener that it has accepted.
+	// Started has the questions that it has asked, the messages that it has sent, the tasks that it has started, and the listener that it has accepted.
 	Started []DurableTurnLink `json:"started,omitempty"`
 	// Responded has its late responses to deferred requests.
 	Responded []DurableTurnResponse `json:"responded,omitempty"`
@@ -83,11 +85,11 @@ type DurableTurn struct {
 	Omitted int `json:"omitted,omitempty"`
 }
 
-// DurableTurnLink is a message, a task or a listener. It connects the turn that has started it with the turns that it causes.
+// DurableTurnLink is a message, a question, a task or a listener. It connects the turn that has started it with the turns that it causes.
 type DurableTurnLink struct {
-	// Kind is "message", "task" or "listener".
+	// Kind is "message", "question", "task" or "listener".
 	Kind string `json:"kind"`
-	// ID is that of the message, the task or the listener.
+	// ID is that of the message, the question, the task or the listener.
 	ID string `json:"id"`
 	// Group has the key at the link's other end.
 	Group string `json:"group"`

@@ -74,7 +74,7 @@ type TrafficStep struct {
 	At int64 `json:"at"`
 	InstanceTraffic
 	// Failures counts requests by cause: instance_5xx, grpc_error, no_instance, no_connection, timeout, broken,
-	// connection_limit, buffer_disk, no_quorum, no_passwords, no_turn, storage_full, unanswered, and rate_limit, which is not among the errors.
+	// connection_limit, buffer_disk, no_quorum, no_passwords, no_turn, no_answer, storage_full, unanswered, and rate_limit, which is not among the errors.
 	Failures map[string]uint64 `json:"failures,omitempty"`
 	// Latency is the histogram, as pairs of an index of boundsMs and a number of requests.
 	Latency []uint64 `json:"latency,omitempty"`

@@ -37,6 +37,7 @@ type TurnRecord struct {
 	InQueue   time.Duration `json:"queue,omitempty"`
 	InProgram time.Duration `json:"program,omitempty"`
 	InCommit  time.Duration `json:"commit,omitempty"`
+	InReads   time.Duration `json:"reads,omitempty"`
 
 	// Result is [TurnCommitted] or one of the constants beside it, or [TurnDeferred].
 	Result string `json:"result"`
@@ -60,12 +61,12 @@ type TurnRecord struct {
 	IsSavable bool `json:"savable,omitempty"`
 }
 
-// TurnLink is a message, a task or a listener. It connects the turn that has started it with the turns that it causes.
+// TurnLink is a message, a question, a task or a listener. It connects the turn that has started it with the turns that it causes.
 type TurnLink struct {
-	// Kind is [KindMessage], [KindTask] or [LinkListener].
+	// Kind is [KindMessage], [KindQuestion], [KindTask] or [LinkListener].
 	Kind string `json:"kind"`
 	ID   string `json:"id"`
-	// Group and Key are those at its other end. Group is empty for the record's own, and so is Key for all but messages.
+	// Group and Key are those at its other end. Group is empty for the record's own, and so is Key for all but messages and questions.
 	Group string `json:"group,omitempty"`
 	Key   []byte `json:"key,omitempty"`
 	// Name is that of a task.

@@ -58,7 +58,7 @@ func New(cluster Cluster, backlog func() durablekeys.ErasureBacklog) *Metrics {
 		series:  map[turnKind]phaseSeries{},
 		phases: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "paceline_turns_phase_seconds",
-			Help:    "Time that this node's turns have spent in each phase: in the queue for their key and a slot, in the program, and waiting for their commit. A GET or HEAD has only the second. A task, and a turn that writes nothing, have no commit.",
+			Help:    "Time that this node's turns have spent in each phase: in the queue for their key and a slot, in the program, waiting for their commit, and in reads of other keys and of indexes. A GET, a HEAD or a question has no queue. A task, and a turn that writes nothing, have no commit.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60, 600},
 		}, []string{"group", "kind", "phase"}),
 		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -78,6 +78,9 @@ func (m *Metrics) ObserveTurn(o *turns.Outcome) {
 	}
 	if o.InProgram > 0 {
 		series.program.Observe(o.InProgram.Seconds())
+	}
+	if o.InReads > 0 { // most groups never need this series
+		m.phases.WithLabelValues(o.Group, o.Kind, "reads").Observe(o.InReads.Seconds())
 	}
 	if !skipsCommit && series.commit != nil {
 		series.commit.Observe(o.InCommit.Seconds())

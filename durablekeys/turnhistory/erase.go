@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 )
 
 const (
@@ -42,7 +43,11 @@ func (e *erasure) has(group, key string) bool { return group == e.keys.Group && 
 
 // isLinkedBy reports whether a link in a group's record leads to an erased key.
 func (e *erasure) isLinkedBy(group string, l *durablekeys.TurnLink) bool {
-	return l != nil && l.Kind == durablekeys.KindMessage && e.has(cmp.Or(l.Group, group), string(l.Key))
+	return l != nil && isBetweenKeys(l.Kind) && e.has(cmp.Or(l.Group, group), string(l.Key))
+}
+
+func isBetweenKeys(kind string) bool {
+	return kind == durablekeys.KindMessage || kind == durablekeys.KindQuestion
 }
 
 // redact returns the record of another key without what concerns the erased ones. hasTheirData says that this key may have some.
@@ -55,8 +60,8 @@ func (e *erasure) redact(group string, data []byte, hasTheirData bool) (_ []byte
 
 	switch {
 	case isTheirMessage:
-		r.Cause, r.CausedBy, r.TraceID = "message from an erased key", nil, ""
-	case r.Kind != durablekeys.KindMessage && concerns(r.Cause):
+		r.Cause, r.CausedBy, r.TraceID = r.CausedBy.Kind+" from an erased key", nil, ""
+	case !isBetweenKeys(r.Kind) && concerns(r.Cause):
 		r.Cause = r.Kind + " " + erasedText
 	}
 	if r.Error != "" && concerns(r.Error+"…") { // it may end with a cut
@@ -105,7 +110,8 @@ func (h *History) Erase(keys durablekeys.ErasedKeys) {
 		}
 	}
 	for _, input := range inputs {
-		if e.has(input.group(), input.key.id.name) || receivers[input.key.id] || e.names.areIn(string(input.data)) {
+		mayHaveTheirData := receivers[input.key.id] || turnjson.HasAnswers(input.data) // an answer does not name its key
+		if e.has(input.group(), input.key.id.name) || mayHaveTheirData || e.names.areIn(string(input.data)) {
 			edits = append(edits, edit{pooled: input})
 		}
 	}

@@ -92,6 +92,15 @@ func TestAnErasureLeavesNoMention(t *testing.T) {
 			o.TraceID, o.Err, o.Changed = "hush", errors.New("hush"), []durablekeys.Value{{Name: "hush"}, {Name: "hush", JSON: []byte("1")}}
 			o.Effects.Tasks = []durablekeys.Task{{Name: "hush"}}
 		},
+		"its question": func(f *fixture, o *turns.Outcome) {
+			*o = f.message("anna", o.Key, `"hush"`)
+			o.Kind, o.Cause.Kind = durablekeys.KindQuestion, durablekeys.KindQuestion
+		},
+		"a question to it": func(_ *fixture, o *turns.Outcome) { o.Asked = []durablekeys.Question{{Key: "anna"}} },
+		"its answer": func(_ *fixture, o *turns.Outcome) {
+			view := &entries.View{Fetched: []entries.Fetched{{JSON: []byte(`{"status":200,"body":"hush"}`)}}}
+			o.JSON = turnjson.Encode(o.ID, o.Key, time.Time{}, turnjson.MessageFields("ben", "1"), view)
+		},
 		"a link": func(_ *fixture, o *turns.Outcome) { o.Effects.Send = []durablekeys.Message{{To: "anna"}} },
 		"a link from another group": func(_ *fixture, o *turns.Outcome) {
 			*o = inBilling(*o, "")

@@ -70,7 +70,7 @@ func (h *History) reset() {
 	h.since = h.cluster.Now()
 }
 
-// Add records a turn, unless it is a successful GET or HEAD.
+// Add records a turn, unless it is a successful GET, HEAD or question.
 func (h *History) Add(o *turns.Outcome) {
 	if o.OnlyReads && !o.HasFailed() {
 		return

@@ -17,7 +17,7 @@ import (
 // garbage collector follows no pointer. The bytes never leave the process.
 
 const (
-	// A record lists at most maxNames each of values and indexes, and maxLinks each of messages, tasks and late responses.
+	// A record lists at most maxNames each of values and indexes, and maxLinks each of questions, messages, tasks and late responses.
 	maxNames, maxLinks = 16, 32
 	// maxError is how many characters it has of an error.
 	maxError = 300
@@ -28,13 +28,13 @@ func appendRecord(b []byte, o *turns.Outcome) []byte {
 	result, status, failure := endingOf(o)
 	indexes := indexesOf(o)
 	omitted := max(0, len(o.Changed)-maxNames) + max(0, len(indexes)-maxNames)
-	for _, count := range []int{len(o.Effects.Send), len(o.Effects.Tasks), len(o.Effects.Respond)} {
+	for _, count := range []int{len(o.Asked), len(o.Effects.Send), len(o.Effects.Tasks), len(o.Effects.Respond)} {
 		omitted += max(0, count-maxLinks)
 	}
 
 	b = appendTexts(b, o.ID, o.Kind, o.TraceID, o.Cause.String(), result, failure, alarmOf(o), taskEndingOf(o))
 	b = appendNumbers(b, int64(o.Version), int64(status), int64(len(o.JSON)), int64(omitted))
-	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit))
+	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit), int64(o.InReads))
 	b = appendChanges(b, o.Changed[:min(len(o.Changed), maxNames)])
 	b = appendNames(b, indexes[:min(len(indexes), maxNames)])
 	b = appendResponses(b, o.Effects.Respond[:min(len(o.Effects.Respond), maxLinks)])
@@ -55,7 +55,7 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 	r.ID, r.Kind, r.TraceID, r.Cause, r.Result, r.Error, r.Alarm = text(), text(), text(), text(), text(), text(), text()
 	r.TaskEnding = text()
 	r.Version, r.Status, r.Size, r.Omitted = number(), number(), number(), number()
-	r.InQueue, r.InProgram, r.InCommit = duration(), duration(), duration()
+	r.InQueue, r.InProgram, r.InCommit, r.InReads = duration(), duration(), duration(), duration()
 
 	for range number() {
 		if name, isSet := text(), number(); isSet == 0 {
@@ -84,7 +84,7 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 func encodeRecord(r *durablekeys.TurnRecord) []byte {
 	b := appendTexts(nil, r.ID, r.Kind, r.TraceID, r.Cause, r.Result, r.Error, r.Alarm, r.TaskEnding)
 	b = appendNumbers(b, int64(r.Version), int64(r.Status), int64(r.Size), int64(r.Omitted))
-	b = appendNumbers(b, int64(r.InQueue), int64(r.InProgram), int64(r.InCommit))
+	b = appendNumbers(b, int64(r.InQueue), int64(r.InProgram), int64(r.InCommit), int64(r.InReads))
 
 	b = appendNumbers(b, int64(len(r.Changed)+len(r.Deleted)))
 	for _, name := range r.Changed {
@@ -174,8 +174,8 @@ func appendResponses(b []byte, list []durablekeys.LateResponse) []byte {
 // appendLinkToCause appends a link, which is empty for a request, an opening or an alarm.
 func appendLinkToCause(b []byte, o *turns.Outcome) []byte {
 	switch c := &o.Cause; o.Kind {
-	case durablekeys.KindMessage:
-		return link{kind: durablekeys.KindMessage, id: o.ID, group: c.FromGroup, key: c.From}.appendTo(b)
+	case durablekeys.KindMessage, durablekeys.KindQuestion:
+		return link{kind: o.Kind, id: o.ID, group: c.FromGroup, key: c.From}.appendTo(b)
 	case durablekeys.KindTask:
 		return link{kind: durablekeys.KindTask, id: o.ID}.appendTo(b)
 	case durablekeys.KindResult:
@@ -187,6 +187,10 @@ func appendLinkToCause(b []byte, o *turns.Outcome) []byte {
 }
 
 func appendStarted(b []byte, o *turns.Outcome) []byte {
+	for _, q := range o.Asked[:min(len(o.Asked), maxLinks)] {
+		b = link{kind: durablekeys.KindQuestion, id: q.ID, group: q.Group, key: q.Key}.appendTo(b)
+	}
+
 	send, tasks := o.Effects.Send, o.Effects.Tasks
 	for _, m := range send[:min(len(send), maxLinks)] {
 		b = link{kind: durablekeys.KindMessage, id: m.ID, group: m.Group, key: m.To}.appendTo(b)

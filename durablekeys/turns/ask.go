@@ -3,6 +3,7 @@ package turns
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,7 @@ var errLate = fsm.Errorf(durablekeys.TimedOut, "", "", "the asking turn's time h
 
 // lateness returns errLate if that has ended a context, and otherwise nil.
 func lateness(ctx context.Context) error {
-	if context.Cause(ctx) == error(errLate) { //nolint:errorlint // another timeout has the same kind
+	if errors.Is(context.Cause(ctx), errLate) {
 		return errLate
 	}
 	return nil

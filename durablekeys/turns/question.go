@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -42,6 +43,14 @@ func (r *Runner) serveQuestion(ctx context.Context, q *question) answer {
 		return answer{err: fsm.Errorf(durablekeys.BadReply, "", "", "the asked key has replied with status %d", t.status)}
 	}
 	return answer{response: t.answer, delivered: t.execution.questions}
+}
+
+// askersEnd returns why nobody waits for a question's turn any longer, or nil. Only the end of its time is a failure.
+func (t *turn) askersEnd(ctx context.Context) error {
+	if t.question == nil || ctx.Err() == nil {
+		return nil
+	}
+	return cmp.Or(lateness(ctx), errWithdrawn())
 }
 
 func (q *question) isForeign() bool { return q.fromGroup != q.group }

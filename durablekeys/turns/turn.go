@@ -258,7 +258,7 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 	}
 	defer t.execution.measure(run)()
 	if err := t.send(ctx, run); err != nil {
-		return nil, cmp.Or(lateness(ctx), err)
+		return nil, cmp.Or(t.askersEnd(ctx), err)
 	}
 	if reply.Read != nil {
 		t.leaveRound()

@@ -115,7 +115,7 @@ func TestFailingRequestsSayWhenTheyEnded(t *testing.T) {
 }
 
 func TestOwnErrorsOfTurnsLeadNobodyToTheProgramsLogs(t *testing.T) {
-	for cause, want := range map[string]string{"storage_full": "storage of its durable keys is full", "no_turn": "turns wait too long"} {
+	for cause, want := range map[string]string{"storage_full": "storage of its durable keys is full", "no_turn": "turns wait too long", "no_answer": "get no answer"} {
 		c := newCluster(t)
 		c.send(func(string, int) diagnosis.Sample { return failing(50, 50, cause) })
 		c.pass(25 * time.Second)

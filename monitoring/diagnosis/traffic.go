@@ -24,12 +24,14 @@ var causeTexts = map[string]string{
 	"no_passwords":     "the proxy cannot read the secret with its passwords",
 	"no_quorum":        "sessions cannot be assigned without a quorum",
 	causeNoTurn:        "their turns wait too long for a key's queue, storage or owner",
+	causeNoAnswer:      "their turns ask other keys, and get no answer",
 	causeStorageFull:   "the storage of its durable keys is full",
 	causeUnanswered:    "they end without a response",
 }
 
 const (
 	causeNoTurn      = "no_turn"
+	causeNoAnswer    = "no_answer"
 	causeStorageFull = "storage_full"
 	causeUnanswered  = "unanswered"
 )
@@ -230,6 +232,9 @@ func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 
 	if other := d.recoveredDependency(g, run); other != nil {
 		return "group " + other.Name + ", on which it depends, has only just become healthy; if requests go on failing, " + logs
+	}
+	if 2*run.Causes[causeNoAnswer] > run.failed() {
+		return "`paceline durable turns " + g.Name + "` names the asked group, and says why its answers are missing"
 	}
 	if 2*run.Causes[causeNoTurn] > run.failed() {
 		return fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+

@@ -54,7 +54,7 @@ func TestTheEntrysOwnConnectionsLimitNoTurn(t *testing.T) {
 func TestOnlyTheProgramsErrorsAreBlamedOnInstances(t *testing.T) {
 	for kind, cause := range map[fsm.Kind]string{
 		durablekeys.BadReply: "instance_5xx", durablekeys.OwnerLost: "broken", durablekeys.TimedOut: "timeout",
-		fsm.OutOfMemory: "storage_full", fsm.Unavailable: "no_turn", fsm.UnknownOutcome: "no_turn", fsm.Internal: "no_turn",
+		fsm.OutOfMemory: "storage_full", fsm.Unavailable: "no_turn", fsm.UnknownOutcome: "no_turn", fsm.Internal: "no_turn", durablekeys.NoAnswer: "no_answer",
 	} {
 		f := newTurnFleet(t, fsm.Service{}, echoesTurn)
 		f.takeWith(func(_, _ []byte) ([]byte, error) { return nil, fsm.Errorf(kind, "", "", "why") })

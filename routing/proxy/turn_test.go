@@ -59,7 +59,7 @@ func (f *turnFleet) run(ctx context.Context, cause, key, turn string) (string, e
 	}
 
 	run := &durablekeys.Run{Group: "web", Key: key, JSON: []byte(turn), Kind: cause, Accept: accept}
-	if cause != "" {
+	if cause != "" && cause != durablekeys.KindQuestion {
 		run.Delivery = &durablekeys.Delivery{Group: "web", Key: key, IsLast: true}
 	}
 	if cause == durablekeys.KindTask {
@@ -283,7 +283,7 @@ func TestOnlyA504MayFollowATurnThatTookEffect(t *testing.T) {
 	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
 	for kind, want := range map[fsm.Kind]int{
 		fsm.Invalid: 400, fsm.TooLarge: 413, durablekeys.Compressed: 415, fsm.KeyReused: 422, fsm.Exhausted: 429, durablekeys.BadReply: 502, durablekeys.OwnerLost: 502,
-		fsm.Unavailable: 503, durablekeys.TimedOut: 504, fsm.OutOfMemory: 507, fsm.UnknownOutcome: 504, fsm.Internal: 504,
+		fsm.Unavailable: 503, durablekeys.NoAnswer: 503, durablekeys.TimedOut: 504, fsm.OutOfMemory: 507, fsm.UnknownOutcome: 504, fsm.Internal: 504,
 	} {
 		f.takeWith(func(_, _ []byte) ([]byte, error) { return nil, fsm.Errorf(kind, "", "", "why") })
 		r := f.ask(postTo("/lots/a", "1"))

@@ -49,9 +49,9 @@ func readSavedTurn(path string, handles []string) (*SavedTurn, error) {
 	return s, nil
 }
 
-// hasClient reports whether a client gets the turn's response. Any other turn needs a 2xx status.
+// hasClient reports whether a client or an asking turn gets the turn's response. Any other turn needs a 2xx status.
 func (s *SavedTurn) hasClient() bool {
-	return slices.Contains([]string{durablekeys.KindRequest, durablekeys.KindOpen, durablekeys.KindFrame}, s.Kind)
+	return slices.Contains([]string{durablekeys.KindRequest, durablekeys.KindOpen, durablekeys.KindFrame, durablekeys.KindQuestion}, s.Kind)
 }
 
 // parseReply reads a reply to the turn, with those checks of a node that need no cluster.
@@ -69,6 +69,11 @@ func (s *SavedTurn) parseReply(text []byte) (*turnjson.Reply, error) {
 	reply, err := turnjson.ParseReply(text, maxResponse)
 	if err != nil {
 		return nil, err
+	}
+	if s.Kind == durablekeys.KindQuestion {
+		if err := reply.FitQuestion(s.view()); err != nil {
+			return nil, err
+		}
 	}
 	return reply, cmp.Or(reply.FitTasks(s.handles, onlyReads), reply.FitListeners(s.handles, s.Kind, s.Listener), reply.Fit(s.view(), onlyReads), reply.Check())
 }

@@ -193,7 +193,7 @@ func (w *walk) follow(ctx context.Context, t *client.DurableTurn, l client.Durab
 	list := w.lists[endOf(l)]
 	switch {
 	case list == nil, slices.ContainsFunc(list.Turns, func(other client.DurableTurn) bool { return isEffect(&other) }):
-	case l.Kind == durablekeys.LinkListener:
+	case l.Kind == durablekeys.LinkListener, l.Kind == durablekeys.KindQuestion: // an answered question has no record
 	case t.Time.Before(list.Since):
 		noteOnce(&w.looseEnds, "a %s from %s has not run, or is no longer in the history", l.Kind, placeOf(t).seenFrom(t.Group))
 	case l.Kind == durablekeys.KindMessage:

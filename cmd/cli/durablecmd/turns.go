@@ -54,8 +54,8 @@ func durableTurns(env *command.Env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 Without KEY, it lists the newest failed turns of all keys. WAITS has the milliseconds in the key's queue, in the program
-and in the commit. A successful GET is left out, and the failed tries of a turn share a line. -o wide adds each turn's
-kind, node, trace and whole ID.
+and in the commit, and those in reads of other keys and of indexes. A successful GET or question is left out, and the
+failed tries of a turn share a line. -o wide adds each turn's kind, node, trace and whole ID.
 
 Each node keeps the turns that it has run in a fixed amount of memory, and the failed ones longest. A deploy loses none.
 A restart or the removal of the node loses them, and "paceline durable erase" removes those of its keys. A repair, an
@@ -90,7 +90,11 @@ func turnView(out *output.Printer, group string, hasSeveralKeys bool) output.Vie
 func shortID(t *client.DurableTurn) string { return t.ID[:min(len(t.ID), shownID)] }
 
 func describeWaits(t *client.DurableTurn) string {
-	return fmt.Sprintf("%.0f+%.0f+%.0f ms", 1000*t.QueueSeconds, 1000*t.ProgramSeconds, 1000*t.CommitSeconds)
+	waits := fmt.Sprintf("%.0f+%.0f+%.0f ms", 1000*t.QueueSeconds, 1000*t.ProgramSeconds, 1000*t.CommitSeconds)
+	if t.ReadSeconds > 0 {
+		waits += fmt.Sprintf(", reads %.0f ms", 1000*t.ReadSeconds)
+	}
+	return waits
 }
 
 func describeResult(out *output.Printer, t *client.DurableTurn) string {
@@ -142,6 +146,8 @@ func describeDetails(t *client.DurableTurn, isWhole bool) string {
 		switch l.Kind {
 		case durablekeys.KindMessage:
 			parts = append(parts, "sent to "+endOf(l).seenFrom(t.Group))
+		case durablekeys.KindQuestion:
+			parts = append(parts, "asked "+endOf(l).seenFrom(t.Group))
 		case durablekeys.KindTask:
 			parts = append(parts, strings.TrimSpace("started task "+l.Name))
 		}

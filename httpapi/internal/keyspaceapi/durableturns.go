@@ -68,7 +68,7 @@ func viewTurn(group string, r *durablekeys.TurnRecord) client.DurableTurn {
 	view := client.DurableTurn{
 		Group: group, Key: own, KeyBase64: base64UnlessText(own), ID: r.ID, Kind: r.Kind, Cause: r.Cause, TraceID: r.TraceID,
 		Time: r.Time, Tries: r.Count, FirstTry: r.First, Node: r.Node, Version: r.Version,
-		QueueSeconds: r.InQueue.Seconds(), ProgramSeconds: r.InProgram.Seconds(), CommitSeconds: r.InCommit.Seconds(),
+		QueueSeconds: r.InQueue.Seconds(), ProgramSeconds: r.InProgram.Seconds(), CommitSeconds: r.InCommit.Seconds(), ReadSeconds: r.InReads.Seconds(),
 		Result: r.Result, Status: r.Status, Error: r.Error, Savable: r.IsSavable,
 		Changed: r.Changed, Deleted: r.Deleted, Indexes: r.Indexes, Alarm: r.Alarm, Omitted: r.Omitted,
 	}

@@ -6,9 +6,9 @@ import { drawName } from './names.js'
 
 /**
  * @typedef {import('./names.js').Name} Name
- * @typedef {Name & { kind: string, id: string, group: string, name?: string }} Link a message, a task or a listener, and the key at its other end
+ * @typedef {Name & { kind: string, id: string, group: string, name?: string }} Link a message, a question, a task or a listener, and the key at its other end
  * @typedef {{ taskResult?: string, changed?: string[], deleted?: string[], indexes?: string[], alarm?: string, started?: Link[], responded?: { to: string, status: number }[], omitted?: number }} Changes
- * @typedef {{ queueSeconds: number, programSeconds: number, commitSeconds: number }} Waits
+ * @typedef {{ queueSeconds: number, programSeconds: number, commitSeconds: number, readSeconds?: number }} Waits
  * @typedef {{ result: string, status?: number, error?: string, savable?: boolean, tries: number, firstTry: string }} Result
  * @typedef {Changes & Waits & Result & { group: string, id: string, cause: string, causedBy?: Link, traceId?: string, time: string, node: string, version?: number }} Turn
  * @typedef {{ turns: Turn[], since: string, missingNodes?: string[] }} Turns
@@ -35,7 +35,7 @@ export function turnsPart(name, { turns, since, missingNodes }, followed, follow
     isLost && h('p', { class: 'short', role: 'status' }, followed.isToCause ? 'The history does not have the turn that you have followed.' : 'The turn that you have followed has not run yet, or is no longer in the history.'),
     missingNodes && h('p', { class: 'short' }, `Turns may be missing, because ${names(missingNodes)} did not respond.`),
     turns.length > 0 ? table('Recent turns', ['Time', 'Cause', 'Status', 'Changes', '#Version', '#Queue + program + commit'], rows) : h('p', { class: 'none' }, 'No recent turns.'),
-    h('small', null, `The present nodes have all their turns since ${stamp(since)}. Successful GET requests are left out.`,
+    h('small', null, `The present nodes have all their turns since ${stamp(since)}. Successful GET requests and questions are left out.`,
       turns.some(t => t.savable) && [' To save a failed turn for a test, run ', h('code', null, `paceline durable save-turn ${turns[0].group} KEY ID`), '.']),
   ]
 }
@@ -74,7 +74,7 @@ function turnRow(t, isMarked, follow) {
     h('td', { class: t.result === 'failed' ? 'short wraps' : null }, describeResult(t)),
     h('td', { class: 'wraps' }, drawChanges(t, follow)),
     h('td', { class: 'n' }, String(t.version ?? '–')),
-    h('td', { class: 'n' }, `${waits.join(' + ')} ms`))
+    h('td', { class: 'n' }, `${waits.join(' + ')} ms`, t.readSeconds ? h('small', null, `reads ${Math.round(1000 * t.readSeconds)} ms`) : null))
 }
 
 /**
@@ -97,7 +97,8 @@ function describeResult({ result, status, error, tries, firstTry }) {
  */
 function drawChanges(t, follow) {
   const values = (/** @type {string} */ verb, /** @type {string[] | undefined} */ list) => list && [verb, list.map((key, n) => [n > 0 ? ', ' : ' ', drawName({ key })])]
-  const started = (t.started ?? []).map(link => linkButton(describeLink(link, t.group), () => follow(link, false)))
+  const isAnswered = (/** @type {Link} */ link) => link.kind === 'question' && t.result !== 'failed' // it has no record to lead to
+  const started = (t.started ?? []).map(link => (isAnswered(link) ? describeLink(link, t.group) : linkButton(describeLink(link, t.group), () => follow(link, false))))
   const responded = (t.responded ?? []).map(late => `responded to ${late.to.slice(0, SHOWN_ID)} with ${late.status}`)
   const result = t.taskResult && ['result ', h('code', null, h('bdi', null, t.taskResult))]
   const lines = [result, values('set', t.changed), values('deleted', t.deleted), values('index', t.indexes), t.alarm && `alarm ${t.alarm}`, ...responded, ...started, t.omitted && `${t.omitted} more`].filter(Boolean)
@@ -109,6 +110,7 @@ function drawChanges(t, follow) {
  * @param {string} group that of the turn
  */
 function describeLink(link, group) {
-  if (link.kind === 'message') return ['sent to ', drawName(link), link.group !== group && ` in group ${link.group}`]
+  const verb = { message: 'sent to ', question: 'asked ' }[link.kind]
+  if (verb) return [verb, drawName(link), link.group !== group && ` in group ${link.group}`]
   return link.kind === 'task' ? ['started task ', link.name && drawName({ key: link.name })] : 'accepted the listener'
 }

@@ -17,6 +17,7 @@ const CAUSES = {
   buffer_disk: ['Could not buffer an upload', '503 · a node’s disk is almost full, or fails'],
   no_passwords: ['Passwords unreadable', '503 · set the secret of the service’s basic authentication again'],
   no_turn: ['Turn did not finish', '503 or 504 · it waited too long for its key’s queue, storage or owner'],
+  no_answer: ['Question was not answered', '503 · the asked key has failed, or its group does not accept the question'],
   storage_full: ['Storage of durable keys is full', '507 · delete keys, or raise the quota or the store’s memory or disk'],
   no_quorum: ['No leader to assign a new session', '503 · new sessions require a quorum'],
   unanswered: ['No response sent', 'the client disconnected, or no instance was available for a TCP connection'],

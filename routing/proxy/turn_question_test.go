@@ -1,0 +1,104 @@
+package proxy_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/routing/proxy"
+)
+
+func TestARunThatOnlyReadsNeitherProvesNorFailsAVersion(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, replies(http.StatusOK, fmt.Sprint(durablekeys.StatusReads)))
+	for key := range 16 {
+		for _, kind := range []string{"", durablekeys.KindMessage, durablekeys.KindQuestion} {
+			if _, err := f.run(t.Context(), kind, fmt.Sprint(key/2), ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+
+	if clients, work := f.trialFinding(), f.alarmFinding(); clients.HasServed || work.HasServed || clients.Failing+work.Failing != "" {
+		t.Errorf("of the clients: %+v; of the messages: %+v", clients, work)
+	}
+	f.p.Counts(func(_, instance string, count proxy.Count) {
+		if count.Requests > 0 {
+			t.Errorf("%q has %d requests, which would lower its error rate", instance, count.Requests)
+		}
+	})
+}
+
+func TestAQuestionCountsAsARequestOfTheAskedGroup(t *testing.T) {
+	for reply, hasFailed := range map[string]bool{"200 ": false, "401 ": false, "500 ": true} {
+		f := newTurnFleet(t, fsm.Service{}, replies(http.StatusOK, reply))
+		for key := range 16 {
+			_, _ = f.run(t.Context(), durablekeys.KindQuestion, fmt.Sprint(key/2), "")
+		}
+
+		if got := f.trialFinding(); (got.Failing == "n") != hasFailed || got.HasServed == hasFailed {
+			t.Errorf("%s: the trial has found %+v", reply, got)
+		}
+		if got := f.p.Arrivals("web"); got != 16 {
+			t.Errorf("%s: %d requests have arrived, and the autoscaler would miss the others", reply, got)
+		}
+	}
+}
+
+func TestAQuestionIsInTheAccessLog(t *testing.T) {
+	f, log := newLoggedFleet(t, replies(http.StatusOK, "200 "))
+	f.giveTo("n")
+	accept := func([]byte) (int, error) { return http.StatusOK, nil }
+	if err := f.p.SendTurn(t.Context(), &durablekeys.Run{Group: "web", Key: "a", Kind: durablekeys.KindQuestion, ID: "q", Trace: traceparent, Accept: accept}); err != nil {
+		t.Fatal(err)
+	}
+	log.wantIDs(t, traceID, "q")
+}
+
+func TestAQuestionPassesPublicLimitsPasswordsAndMaintenance(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, replies(http.StatusOK, "200 "))
+	old, _ := f.State().Groups.Get("web")
+	g, service := *old, *old.Service
+	g.Service, service.BasicAuthSecret = &service, "users"
+	service.Limits.RequestsPerSecond, service.Limits.RequestsPerSecondPerClient = 1, 1
+	f.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), Vault: []byte{1}, DataKey: "k"})
+	f.Must(fsm.PutSecret{Secret: "users", Key: "k", Sealed: []byte(logins)}, fsm.PutGroup{Group: g})
+
+	for _, change := range [][]fsm.Command{nil, {fsm.StartMaintenance{Group: "web"}}} {
+		for _, c := range change {
+			f.Must(c)
+		}
+		f.sync()
+		if got := f.ask(getOf("/lots/a")); got.StatusCode < http.StatusBadRequest {
+			t.Fatalf("a client has got %d", got.StatusCode)
+		}
+		for range 20 {
+			if _, err := f.run(t.Context(), durablekeys.KindQuestion, "a", ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func TestAQuestionWakesItsGroup(t *testing.T) {
+	c := newCluster(t)
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
+	c.Template()
+	c.Must(durableWeb(unhurried(fsm.Service{})))
+	f := newFleetOf(t, c, withWake(time.Hour, func(context.Context, fsm.Command) error { return nil }))
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		_ = f.p.SendTurn(ctx, &durablekeys.Run{Group: "web", Key: "a", Kind: durablekeys.KindQuestion})
+	})
+	eventually(t, "the group is woken", func() bool { return f.desired("web") == 1 })
+	cancel()
+	asking.Wait()
+}
