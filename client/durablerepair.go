@@ -26,8 +26,8 @@ type DurableChange struct {
 	Key string `json:"key,omitempty"`
 	// KeyBase64 is the base64-encoded key, if it is not text. It takes the place of key.
 	KeyBase64 string `json:"keyBase64,omitempty"`
-	// Action is set (writes values), replace (gives the key exactly these values and this alarm), stage (stores a part
-	// of the values of a large replacement), delete (removes the values and the alarm, and empties the stored responses),
+	// Action is set (writes values), replace (gives the key exactly these values, index entries and alarm), stage (stores a part
+	// of the values of a large replacement), delete (removes the values, the index entries and the alarm, and empties the stored responses),
 	// erase (deletes the key, and keeps restores from bringing it back; from feature level 17),
 	// ring-alarm, cancel-alarm, retry-messages, discard-messages, retry-tasks, cancel-tasks, discard-tasks (deletes tasks and
 	// their results), retry-closings and discard-closings (for the closing turns of listeners; from feature level 17),
@@ -44,6 +44,8 @@ type DurableChange struct {
 	Part int `json:"part,omitempty"`
 	// Alarm is the alarm of replace; omitted for none.
 	Alarm time.Time `json:"alarm,omitzero"`
+	// Index has all index entries of replace, which removes the key's others; from feature level 17. Their key is ignored.
+	Index []IndexEntry `json:"index,omitempty"`
 	// To selects the messages to one receiver.
 	To string `json:"to,omitempty"`
 	// ToBase64 is the base64-encoded receiver, if it is not text. It takes the place of to.
@@ -91,6 +93,7 @@ type DurableMessage struct {
 // DurableExportPage is one line of an export of durable keys. The last has done or problem.
 type DurableExportPage struct {
 	// Items are keys with their values. If one has next, the following item has further values of the same key.
+	// The last item of a key has its index entries.
 	Items []DurableState `json:"items,omitempty"`
 	// Done is true if the export is complete.
 	Done bool `json:"done,omitempty"`

@@ -93,6 +93,8 @@ type SetAsideVersion struct {
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
 	// Values are those of a durable key, sorted by name.
 	Values []DurableValue `json:"values,omitempty"`
+	// Index has the index entries of a durable key, without that key.
+	Index []IndexEntry `json:"index,omitempty"`
 	// Alarm is the time of a durable key's alarm.
 	Alarm time.Time `json:"alarm,omitzero"`
 }

@@ -54,7 +54,7 @@ func newErasureWorld(t *testing.T, level int, beforeQuery func(w *erasureWorld, 
 	}
 
 	api, err := httpapi.New(httpapi.Config{
-		Node: "n1", Cluster: w.Cluster, Status: w.Status, Open: httpapitest.Open, Keys: httpapitest.Keys{},
+		Node: "n1", Cluster: w.Cluster, Status: w.Status, Open: httpapitest.Open, Keys: indexedKeys{},
 		DurableKeys: durablekeystest.Inspector{}, Repairs: &w.repairer, Eraser: durablekeystest.Eraser{{Node: "n1", IsConfirmed: true}},
 	})
 	if err != nil {
@@ -83,12 +83,14 @@ func (w *erasureWorld) record(hashes ...string) {
 	w.Must(fsm.RecordErasures{Group: "bank", Keyspace: data.ID, Hashes: hashes})
 }
 
+// headWithOneValue has a format, a revision, and the number and the bytes of the values.
+const headWithOneValue = "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x01" + "\x00\x00\x00\x02"
+
 // save writes a backup in which each of the bank's keys has one value, and returns the arguments that name it.
 func (w *erasureWorld) save(keys ...string) string {
-	const head = "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x01" + "\x00\x00\x00\x02" // revision, values and bytes
 	page := &archive.Page{}
 	for _, key := range keys {
-		page.Entries = append(page.Entries, archive.Entry{Key: entries.HeadName(key), Value: head + w.storedAlarm(key), Revision: 1}, archive.Entry{Key: "v{" + key + "}n", Value: "1", Revision: 1})
+		page.Entries = append(page.Entries, archive.Entry{Key: entries.HeadName(key), Value: headWithOneValue + w.storedAlarm(key), Revision: 1}, archive.Entry{Key: "v{" + key + "}n", Value: "1", Revision: 1})
 	}
 	part := client.BackupPart{Name: archive.Keyspace + "bank-data", Keys: int64(len(page.Entries)), Bytes: page.Bytes()}
 

@@ -85,15 +85,13 @@ func (c *IndexChange) find(l location) (n int, exists bool) {
 	return sort.Find(len(c.entries), func(n int) int { return strings.Compare(l, c.entries[n].location) })
 }
 
-// At returns the JSON of the at of each entry that the change declares in an index.
-func (c *IndexChange) At(index string) (lists []string) {
+// Entries returns those that the change declares, in the order and the spelling of stored ones. They have no key.
+func (c *IndexChange) Entries() (list []durablekeys.IndexEntry) {
 	for _, d := range c.entries {
-		if at, isInIndex := strings.CutPrefix(d.location, index+lowEnd); isInIndex {
-			list, _ := decodeAt(strings.TrimSuffix(at, lowEnd))
-			lists = append(lists, string(list))
-		}
+		e, _ := entryAt(d.location, string(d.body))
+		list = append(list, e)
 	}
-	return lists
+	return list
 }
 
 func checkIndexCount(count int) error {

@@ -72,17 +72,25 @@ func indexOf(l location) string {
 func ParseIndexEntry(name, value string) (durablekeys.IndexEntry, error) {
 	key, isNamed := keyIn(name)
 	start, _, _ := strings.Cut(name, "{")
-	start, hasKind := strings.CutPrefix(start, indexKind)
-	index, at, _ := strings.Cut(start, lowEnd)
-	at, isEnded := strings.CutSuffix(at, lowEnd)
-	list, isValid := decodeAt(at)
-	if !isNamed || !hasKind || !isEnded || !isValid {
+	l, isOfIndex := strings.CutPrefix(start, indexKind)
+	e, isValid := entryAt(l, value)
+	if !isNamed || !isOfIndex || !isValid {
 		return durablekeys.IndexEntry{}, errDamaged()
 	}
 
-	e := durablekeys.IndexEntry{Index: index, Key: key, At: list}
-	if value != "" {
-		e.Body = []byte(value)
-	}
+	e.Key = key
 	return e, nil
+}
+
+// entryAt returns the entry with a location and a body, without its key.
+func entryAt(l location, body string) (e durablekeys.IndexEntry, ok bool) {
+	index, at, _ := strings.Cut(l, lowEnd)
+	at, isEnded := strings.CutSuffix(at, lowEnd)
+	list, isValid := decodeAt(at)
+
+	e = durablekeys.IndexEntry{Index: index, At: list}
+	if body != "" {
+		e.Body = []byte(body)
+	}
+	return e, isEnded && isValid
 }

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
 // indexing returns the body of a request whose turn gives its key one entry in the index "i", with further members.
@@ -26,6 +28,35 @@ func (w *world) wantIndex(want ...string) {
 	if !slices.Equal(got, want) {
 		w.t.Fatalf("the index has %q, want %q", got, want)
 	}
+}
+
+// exportedEntries returns the keys and the at of the entries that an export reads.
+func (w *world) exportedEntries() string {
+	var g entries.Gatherer
+	k, _ := w.State().DurableData(group)
+	for shard := range k.Shards {
+		err := w.Nodes()[w.follower("a")].Store.ReadDurableShard(w.t.Context(), k, shard, "", func(page []*store.Entry) error {
+			for _, e := range page {
+				g.Add(e.Key, e.Value)
+			}
+			return nil
+		})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+	}
+
+	var list []string
+	err := g.Flush(func(whole *durablekeys.Whole) error {
+		for _, e := range whole.Index {
+			list = append(list, e.Key+string(e.At))
+		}
+		return nil
+	})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return strings.Join(list, " ")
 }
 
 func TestEntriesTakeEffectWithTheirTurnOrNotAtAll(t *testing.T) {
@@ -73,6 +104,10 @@ func TestEntriesFollowTheirKeys(t *testing.T) {
 		w.repair(setRequests("d", 100))
 		w.repair(durablekeys.Repair{Key: "e", Action: durablekeys.Replace, Values: setRequests("e", 1).Values, Index: []durablekeys.IndexEntry{{Index: "i", At: []byte("[-1]")}}})
 		w.wantIndex("e[-1]", "d[3]", "a[9]")
+
+		if got := w.exportedEntries(); got != "a[9] d[3] e[-1]" {
+			t.Errorf("an export has the entries %s", got)
+		}
 
 		var measured durablekeys.Size
 		for _, n := range w.Nodes() {

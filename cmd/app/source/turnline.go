@@ -106,9 +106,14 @@ func describeIndexes(c *entries.IndexChange) (parts []string) {
 		return nil
 	}
 
+	atByIndex := map[string][]string{}
+	for _, e := range c.Entries() {
+		atByIndex[e.Index] = append(atByIndex[e.Index], string(e.At))
+	}
+
 	var listed, removed []string
 	for _, index := range c.Indexes {
-		switch at := c.At(index); len(at) {
+		switch at := atByIndex[index]; len(at) {
 		case 0:
 			removed = append(removed, index)
 		case 1:

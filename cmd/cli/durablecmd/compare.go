@@ -2,6 +2,7 @@ package durablecmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -28,7 +29,9 @@ type keyDifference struct {
 	Revision uint64 `json:"revision"`
 	IsBusy   bool   `json:"busy,omitempty"`
 
-	Values    []valueDifference `json:"values,omitempty"`
+	Values []valueDifference `json:"values,omitempty"`
+	// Index names each entry by its index and its at. Its JSON is its body, or null.
+	Index     []valueDifference `json:"index,omitempty"`
 	LiveAlarm time.Time         `json:"liveAlarm,omitzero"`
 	NewAlarm  time.Time         `json:"newAlarm,omitzero"`
 }
@@ -59,7 +62,7 @@ func (d *dryRun) add(ctx context.Context, w *durablekeys.Whole) error {
 	case d.keepsLive && diff.Revision != 0:
 		d.skipped++
 		return nil
-	case len(diff.Values) == 0 && diff.LiveAlarm.Equal(diff.NewAlarm):
+	case len(diff.Values)+len(diff.Index) == 0 && diff.LiveAlarm.Equal(diff.NewAlarm):
 		d.same++
 		return nil
 	}
@@ -85,12 +88,18 @@ func (d *dryRun) describe(key string, diff *keyDifference) string {
 
 	isWide := d.out.Format == "wide"
 	shown := func(json string) string { return output.EscapeField(abbreviateJSON(json, isWide)) }
-	for n, v := range diff.Values {
+	all := slices.Concat(diff.Values, diff.Index)
+	for n, v := range all {
 		if n == shownDifferences && !isWide {
-			lines = append(lines, fmt.Sprintf("  and %d more; -o wide shows all", len(diff.Values)-n))
+			lines = append(lines, fmt.Sprintf("  and %d more; -o wide shows all", len(all)-n))
 			break
 		}
-		lines = append(lines, differenceLine(output.Abbreviate(v.Name), shown(v.Live), shown(v.New)))
+
+		name := output.Abbreviate(v.Name)
+		if n >= len(diff.Values) {
+			name = "(index " + name + ")"
+		}
+		lines = append(lines, differenceLine(name, shown(v.Live), shown(v.New)))
 	}
 
 	if !diff.LiveAlarm.Equal(diff.NewAlarm) {
@@ -116,41 +125,58 @@ func alarmText(at time.Time) string {
 	return at.UTC().Format(time.RFC3339Nano)
 }
 
-// compare reads a live key, and returns how it differs from w. Values that are only spelled differently are the same.
+// compare reads a live key, and returns how it differs from w.
 func compare(ctx context.Context, c *client.Client, group string, w *durablekeys.Whole) (*keyDifference, error) {
 	diff := &keyDifference{NewAlarm: w.Alarm}
 	diff.Key, diff.KeyBase64 = textOrBase64(w.Key)
-	live, err := diff.readLive(ctx, c, group, w.Key)
+	liveValues, liveIndex, err := diff.readLive(ctx, c, group, w.Key)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, v := range w.Values {
-		old := live[v.Name]
-		delete(live, v.Name)
-		if old != string(v.JSON) && !bytes.Equal(durablekeys.Shorten([]byte(old)), durablekeys.Shorten(v.JSON)) {
-			diff.Values = append(diff.Values, valueDifference{Name: v.Name, Live: old, New: string(v.JSON)})
-		}
-	}
-	for name := range maps.Keys(live) {
-		diff.Values = append(diff.Values, valueDifference{Name: name, Live: live[name]})
+	var index []durablekeys.Value
+	for _, e := range w.Index {
+		name, body := nameAndBody(e.Index, string(e.At), string(e.Body))
+		index = append(index, durablekeys.Value{Name: name, JSON: []byte(body)})
 	}
 
-	slices.SortFunc(diff.Values, func(a, b valueDifference) int { return strings.Compare(a.Name, b.Name) })
+	diff.Values, diff.Index = differences(liveValues, w.Values), differences(liveIndex, index)
 	return diff, nil
 }
 
-// readLive returns the values of the live key, and notes its revision and alarm.
-func (d *keyDifference) readLive(ctx context.Context, c *client.Client, group, key string) (map[string]string, error) {
-	values := map[string]string{}
+// nameAndBody describes an index entry as a value.
+func nameAndBody(index, at, body string) (name, json string) {
+	return index + " " + at, cmp.Or(body, "null")
+}
+
+// differences compares live values, which it consumes, with new ones. Values that are only spelled differently are the same.
+func differences(live map[string]string, values []durablekeys.Value) (list []valueDifference) {
+	for _, v := range values {
+		old := live[v.Name]
+		delete(live, v.Name)
+		if old != string(v.JSON) && !bytes.Equal(durablekeys.Shorten([]byte(old)), durablekeys.Shorten(v.JSON)) {
+			list = append(list, valueDifference{Name: v.Name, Live: old, New: string(v.JSON)})
+		}
+	}
+	for name := range maps.Keys(live) {
+		list = append(list, valueDifference{Name: name, Live: live[name]})
+	}
+
+	slices.SortFunc(list, func(a, b valueDifference) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// readLive returns the values and the index entries of the live key, and notes its revision and alarm.
+func (d *keyDifference) readLive(ctx context.Context, c *client.Client, group, key string) (values, index map[string]string, _ error) {
+	values, index = map[string]string{}, map[string]string{}
 	for cursor := ""; ; {
 		page, err := c.GetDurableKey(ctx, group, key, "", client.WithLimit(command.MaxPage), client.WithCursor(cursor))
 		if client.CodeOf(err) == fsm.NotFound {
 			d.IsBusy = cursor != ""
-			return values, nil
+			return values, index, nil
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 
 		d.IsBusy = d.IsBusy || (cursor != "" && page.Revision != d.Revision)
@@ -161,9 +187,13 @@ func (d *keyDifference) readLive(ctx context.Context, c *client.Client, group, k
 		for _, v := range page.Values {
 			values[v.Name] = v.JSON
 		}
+		for _, e := range page.Index {
+			name, body := nameAndBody(e.Index, e.At, e.JSON)
+			index[name] = body
+		}
 
 		if cursor = page.Next; cursor == "" {
-			return values, nil
+			return values, index, nil
 		}
 	}
 }

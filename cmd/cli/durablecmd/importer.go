@@ -27,11 +27,15 @@ type Importer struct {
 	bytes   int
 }
 
-// Add gives a key the values and the alarm of w, now or at the next Flush. Unless ifRevision is nil, the live key must have
+// Add gives a key the values, the index entries and the alarm of w, now or at the next Flush. Unless ifRevision is nil, the live key must have
 // that revision, or not exist for 0. Each key may be added only once.
 func (m *Importer) Add(ctx context.Context, w *durablekeys.Whole, ifRevision *uint64) error {
 	parts := partsOf(w, ifRevision)
 	size := len(w.Key) + sizeOf(w.Values)
+	for _, e := range w.Index {
+		size += len(e.Index) + len(e.At) + len(e.Body) + indexEntryOverhead
+	}
+
 	isFull := len(m.pending) == durablekeys.MaxRepairs || m.bytes+size > durablekeys.MaxPart
 	if isFull || len(parts) > 1 {
 		if err := m.Flush(ctx); err != nil {
@@ -48,8 +52,11 @@ func (m *Importer) Add(ctx context.Context, w *durablekeys.Whole, ifRevision *ui
 	return nil
 }
 
-// valueOverhead is what a value takes in a request beside its name and JSON.
-const valueOverhead = len(`{"name":"","json":""},`)
+// These are what a value and an index entry take in a request beside their names and JSON.
+const (
+	valueOverhead      = len(`{"name":"","json":""},`)
+	indexEntryOverhead = len(`{"index":"","key":"","at":"","json":""},`)
+)
 
 // Flush writes the pending keys, and returns the first error.
 func (m *Importer) Flush(ctx context.Context) (err error) {
@@ -110,6 +117,9 @@ func partsOf(w *durablekeys.Whole, ifRevision *uint64) (parts []client.DurableCh
 	}
 
 	change.Action, change.Values, change.Alarm = string(durablekeys.Replace), ViewValues(w.Values[start:]), w.Alarm
+	for _, e := range w.Index {
+		change.Index = append(change.Index, client.IndexEntry{Index: e.Index, At: string(e.At), JSON: string(e.Body)})
+	}
 	return append(parts, change)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/durablekeys/valuejson"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/input/units"
@@ -25,7 +26,7 @@ import (
 // A file of durable keys has one key in each line. An export has them between two marks, so that a missing end is noticed:
 //
 //	{"export":"begin"}
-//	{"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}
+//	{"key":"anna","values":{"balance":95},"index":{"rich":[{"at":[95]}]},"alarm":"2030-01-31T12:00:00Z"}
 //	{"export":"end","keys":1}
 
 const (
@@ -60,11 +61,36 @@ func LineOf(state *client.DurableState) []byte {
 		line = append(append(valuejson.AppendString(line, v.Name), ':'), value...)
 	}
 
-	line = append(line, '}')
+	line = appendIndex(append(line, '}'), state.Index)
 	if state.Alarm != nil {
 		line = valuejson.AppendString(append(line, `,"alarm":`...), alarmText(state.Alarm.At))
 	}
 	return append(line, "}\n"...)
+}
+
+// appendIndex appends the member index as a reply has it, unless there are no entries. They are sorted by index.
+func appendIndex(line []byte, list []client.IndexEntry) []byte {
+	if len(list) == 0 {
+		return line
+	}
+
+	for n, e := range list {
+		switch {
+		case n == 0:
+			line = fmt.Appendf(line, `,"index":{%q:[`, e.Index)
+		case e.Index != list[n-1].Index:
+			line = fmt.Appendf(line, `],%q:[`, e.Index)
+		default:
+			line = append(line, ',')
+		}
+
+		line = append(line, `{"at":`+e.At...)
+		if e.JSON != "" {
+			line = append(line, `,"body":`+e.JSON...)
+		}
+		line = append(line, '}')
+	}
+	return append(line, "]}"...)
 }
 
 // repeatedKeyError marks the error for a key's second line. Its first line has already been passed on.
@@ -139,12 +165,16 @@ func (f *keyFile) parse(line []byte) (*durablekeys.Whole, error) {
 
 	f.keys++
 	w := &durablekeys.Whole{}
-	var keyErr, valuesErr, alarmErr error
+	var keyErr, valuesErr, indexErr, alarmErr error
 	w.Key, keyErr = keyOf(fields)
 	w.Values, valuesErr = valuesOf(fields["values"])
+	w.Index, indexErr = indexEntriesOf(fields["index"])
 	w.Alarm, alarmErr = alarmOf(fields["alarm"])
-	if err := cmp.Or(keyErr, valuesErr, alarmErr); err != nil {
+	if err := cmp.Or(keyErr, valuesErr, indexErr, alarmErr); err != nil {
 		return nil, err
+	}
+	if len(w.Index) > 0 && len(w.Values) == 0 {
+		return nil, errors.New("the key has index entries but no values, and entries end with their key's last value")
 	}
 	if !w.Exists() {
 		return nil, errors.New("the key has neither values nor an alarm; to delete it, use `paceline durable delete`")
@@ -164,7 +194,7 @@ func fieldsOf(line []byte) (map[string][]byte, error) {
 	fields := map[string][]byte{}
 	for quoted, value := range valuejson.Members(line) {
 		name := valuejson.Unquote(quoted)
-		if !slices.Contains([]string{"key", "keyBase64", "values", "alarm", "export", "keys"}, name) {
+		if !slices.Contains([]string{"key", "keyBase64", "values", "index", "alarm", "export", "keys"}, name) {
 			return nil, errUnknownField(name)
 		}
 		if fields[name] != nil {
@@ -242,6 +272,20 @@ func valuesOf(object []byte) (values []durablekeys.Value, err error) {
 		}
 	}
 	return values, entries.CheckSize(len(values), sizeOf(values))
+}
+
+// indexEntriesOf returns the entries of the field index in the form in which they are stored.
+func indexEntriesOf(object []byte) ([]durablekeys.IndexEntry, error) {
+	indexes, list, err := turnjson.ParseIndex(object)
+	if err != nil {
+		return nil, err
+	}
+
+	change, err := entries.NewIndexChange(indexes, list)
+	if err != nil {
+		return nil, err
+	}
+	return change.Entries(), nil
 }
 
 func alarmOf(value []byte) (at time.Time, err error) {

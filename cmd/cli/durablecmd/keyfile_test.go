@@ -71,6 +71,10 @@ func TestMistakesInAKeyFile(t *testing.T) {
 		`{"key":"a","values":{"a":NaN}}`: "invalid character 'N'",
 		"null":                           "not a JSON object",
 
+		`{"key":"a","values":{"a":1},"index":[1]}`:                 "index must be an object",
+		`{"key":"a","values":{"a":1},"index":{"i":{"at":[null]}}}`: "in the index i, at has null",
+		`{"key":"a","index":{"i":{"at":[1]}},"values":{"a":null}}`: "index entries but no values",
+
 		`{"key":"a","value":{"a":1}}`:                     `"value" is unknown`,
 		`{"keys":"a","values":{"a":1}}`:                   `"keys" is unknown`,
 		`{"key":"a","key":"b","values":{"a":1}}`:          `"key" twice`,
@@ -106,6 +110,10 @@ func TestAnExportIsImportedAsItWas(t *testing.T) {
 		{Key: odd, Values: []durablekeys.Value{
 			{Name: "export", JSON: []byte(`{"a": [9007199254740993, 1.0e400, "\ud83d}", null]}`)},
 			{Name: odd, JSON: []byte("\"\ufeff\u2028\x7f<\\u003c\"")},
+		}, Index: []durablekeys.IndexEntry{
+			{Index: "a", At: []byte(`[-1.5,9007199254740993]`)},
+			{Index: "a", At: []byte(`["{\n}",true]`), Body: []byte(`{"n":[]}`)},
+			{Index: "a-", At: []byte(`[0]`), Body: []byte(`[]`)},
 		}},
 		{Key: "\xff\x00", Alarm: time.UnixMilli(1_900_000_000_123).UTC()},
 		{Key: "lines", Values: []durablekeys.Value{{Name: "a", JSON: []byte("[1,\r\n\"\\n \"]")}}, Alarm: time.UnixMilli(0).UTC()},
@@ -114,6 +122,9 @@ func TestAnExportIsImportedAsItWas(t *testing.T) {
 	file := bytes.NewBufferString(durablecmd.BeginMark)
 	for _, w := range keys {
 		state := &client.DurableState{Key: w.Key, Values: durablecmd.ViewValues(w.Values)}
+		for _, e := range w.Index {
+			state.Index = append(state.Index, client.IndexEntry{Index: e.Index, At: string(e.At), JSON: string(e.Body)})
+		}
 		if w.Key[0] == 0xff {
 			state.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(w.Key))
 		}

@@ -27,7 +27,7 @@ func durableExport(env *command.Env) *cobra.Command {
 			out := bufio.NewWriter(env.Out.DataOut())
 			return errors.Join(exportKeys(ctx, c, args[0], prefix, out), out.Flush())
 		})
-	cmd.Long = cmd.Short + ".\n\nEach key has its values and its alarm of one moment, but keys differ in that moment, and messages are left out.\nSo an export is no backup: a transfer that is under way may be missing from it, or be in it twice."
+	cmd.Long = cmd.Short + ".\n\nEach key has its values, its index entries and its alarm of one moment, but keys differ in that moment, and messages are left out.\nSo an export is no backup: a transfer that is under way may be missing from it, or be in it twice."
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only export keys with this prefix")
 	return env.Complete(cmd, durableGroupNames)
 }
@@ -80,7 +80,7 @@ func durableImport(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nA line has a key with all its values, and may have an alarm:\n\n" +
 		`  {"key":"anna","values":{"balance":95},"alarm":"2030-01-31T12:00:00Z"}` +
-		"\n\nA key that is not text is in keyBase64. A field or a value that is null is left out. An alarm in the past is delivered at once, so --overwrite refuses it without --ring-overdue-alarms. No key may be in two lines."
+		"\n\nThe field index has the key's index entries, as a reply has them; without it, the key gets none.\nA key that is not text is in keyBase64. A field or a value that is null is left out. An alarm in the past is delivered at once, so --overwrite refuses it without --ring-overdue-alarms. No key may be in two lines."
 	cmd.Flags().StringVarP(&path, "file", "f", "-", "file to import, or - for standard input")
 	cmd.Flags().BoolVar(&t.overwrites, "overwrite", false, "replace keys that exist; by default they are skipped, so an import is safe to repeat")
 	alarms.addFlag(cmd)

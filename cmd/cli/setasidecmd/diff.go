@@ -124,6 +124,9 @@ func describeVersion(out *output.Printer, v, other *client.SetAsideVersion) stri
 	if own, has := firstOwnValue(v.Values, other.Values); has {
 		parts = append(parts, output.Abbreviate(own.Name+"="+own.JSON))
 	}
+	if len(v.Index) > 0 && !slices.Equal(v.Index, other.Index) {
+		parts = append(parts, "other index entries")
+	}
 	if !v.Alarm.IsZero() && !v.Alarm.Equal(other.Alarm) {
 		parts = append(parts, "alarm "+out.Stamp(v.Alarm))
 	}

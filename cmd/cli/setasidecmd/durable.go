@@ -37,5 +37,8 @@ func savedWhole(key *client.SetAsideKey) *durablekeys.Whole {
 	for _, v := range key.Saved.Values {
 		whole.Values = append(whole.Values, durablekeys.Value{Name: v.Name, JSON: []byte(v.JSON)})
 	}
+	for _, e := range key.Saved.Index {
+		whole.Index = append(whole.Index, durablekeys.IndexEntry{Index: e.Index, At: []byte(e.At), Body: []byte(e.JSON)})
+	}
 	return whole
 }

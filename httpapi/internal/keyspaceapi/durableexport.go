@@ -97,6 +97,11 @@ func (l *durableLines) add(w *durablekeys.Whole) error {
 		item.Values = nil
 	}
 
+	item.Index = viewIndexEntries(w.Index)
+	for _, e := range w.Index {
+		l.bytes += len(e.Index) + len(e.Key) + len(e.At) + len(e.Body)
+	}
+
 	l.page.Items = append(l.page.Items, item)
 	if l.bytes < exportLineBytes {
 		return nil

@@ -47,7 +47,7 @@ func (h *DurableHandlers) RepairRoutes() []*api.Route {
 			Access:  api.Viewer, Data: api.DataRead, Noted: true, Answer: client.List[client.DurableBacklog]{}, Handle: h.withDurableData(h.listDurableBacklogs),
 			Query: []api.Param{{Name: "limit", Kind: "integer", Least: 1, Most: limits.MaxPage, ByDefault: limits.DefaultPage, Doc: "How many keys to list, up to 1,000; 100 by default."}}},
 		{ID: "export-durable-keys", Method: http.MethodGet, Path: keyspace + "/durable-export", Tag: tag,
-			Summary: "Stream durable keys with their values and alarms, each key at one moment, as one JSON object per line",
+			Summary: "Stream durable keys with their values, index entries and alarms, each key at one moment, as one JSON object per line",
 			Access:  api.Viewer, Data: api.DataRead, Noted: true, Stream: true, Answer: client.DurableExportPage{}, Produces: api.TypeJSONLines, Handle: h.keys.withKeys(h.exportDurableKeys),
 			Query: []api.Param{{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."}}},
 	}
@@ -140,7 +140,8 @@ func repairsOf(items []client.DurableChange, request string) ([]durablekeys.Repa
 
 		repairs[n] = durablekeys.Repair{
 			Key: key, Action: durablekeys.Action(item.Action), ID: cmp.Or(item.ID, hex.EncodeToString(sum[:16])), IfRevision: item.IfRevision,
-			Values: valuesOf(item.Values), Part: item.Part, Alarm: item.Alarm, ToGroup: item.ToGroup, To: to, Message: item.Message,
+			Values: valuesOf(item.Values), Index: indexEntriesOf(item.Index), Part: item.Part, Alarm: item.Alarm,
+			ToGroup: item.ToGroup, To: to, Message: item.Message,
 		}
 	}
 	return repairs, nil
@@ -163,6 +164,13 @@ func valuesOf(views []client.DurableValue) []durablekeys.Value {
 		}
 	}
 	return values
+}
+
+func indexEntriesOf(views []client.IndexEntry) (list []durablekeys.IndexEntry) {
+	for _, e := range views {
+		list = append(list, durablekeys.IndexEntry{Index: e.Index, At: []byte(e.At), Body: []byte(e.JSON)})
+	}
+	return list
 }
 
 func (h *DurableHandlers) listDurableMessages(ctx context.Context, c *api.Call, data *fsm.Keyspace, p api.Page) error {

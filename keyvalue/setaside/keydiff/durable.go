@@ -42,6 +42,9 @@ func (v *version) assemble(list []*replica.Entry) {
 		for _, value := range w.Values {
 			v.content.Values = append(v.content.Values, client.DurableValue{Name: value.Name, JSON: string(value.JSON)})
 		}
+		for _, e := range w.Index {
+			v.content.Index = append(v.content.Index, client.IndexEntry{Index: e.Index, At: string(e.At), JSON: string(e.Body)})
+		}
 		return nil
 	})
 	if err != nil {

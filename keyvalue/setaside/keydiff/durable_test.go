@@ -1,12 +1,14 @@
 package keydiff_test
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
@@ -115,6 +117,25 @@ func TestDurableKeysAreComparedWhole(t *testing.T) {
 	}
 	if old := found[4]; len(old.Saved.Values) != 1 || old.Saved.Values[0].JSON != "2" || old.Live.Revision != 1 {
 		t.Errorf("the copy has %+v, and the live key %+v", old.Saved, old.Live)
+	}
+}
+
+func TestKeysThatDifferOnlyInIndexEntriesAreListed(t *testing.T) {
+	before := &shard{t, map[string]*replica.Entry{}, map[string]uint64{}, at(5, 0)}
+	before.write("k", nil, "a=1")
+
+	saved, turn := before.fork(6), entries.Turn{Key: "k"}
+	view, beginErr := turn.Begin(saved, nil, now)
+	index, indexErr := entries.NewIndexChange(nil, []durablekeys.IndexEntry{{Index: "i", At: []byte("[1]"), Body: []byte("2")}})
+	_, err := turn.Commit(saved, view.Version, &entries.Effects{Index: index}, nil, now)
+	if err := errors.Join(beginErr, indexErr, err); err != nil {
+		t.Fatal(err)
+	}
+
+	k := &fsm.Keyspace{ID: 1, Name: "cart-data", Durable: "cart", Shards: 1}
+	found := compare(t, keydiff.Comparison{Live: &live{entries: before.list()}, Keyspace: k}, copyOf("a", nil, saved.list()...))
+	if len(found) != 1 || !slices.Equal(found[0].Saved.Index, []client.IndexEntry{{Index: "i", At: "[1]", JSON: "2"}}) {
+		t.Errorf("the differences are %+v", found)
 	}
 }
 

@@ -45,7 +45,7 @@ func isSame(a, b *version) bool {
 
 	x, y := a.content, b.content
 	isSameValue := x.Value == y.Value && x.Base64 == y.Base64 && x.ExpiresAt.Sub(y.ExpiresAt).Abs() <= expirySlack
-	return isSameValue && a.isTorn == b.isTorn && x.Alarm.Equal(y.Alarm) && slices.Equal(x.Values, y.Values)
+	return isSameValue && a.isTorn == b.isTorn && x.Alarm.Equal(y.Alarm) && slices.Equal(x.Values, y.Values) && slices.Equal(x.Index, y.Index)
 }
 
 // decodeOrdinary takes each entry for a key. A value that has expired counts as deleted.
