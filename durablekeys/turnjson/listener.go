@@ -155,7 +155,7 @@ func (r *Reply) FitListeners(handles []string, kind, listener string) error {
 	namesOwn := func(f durablekeys.AddressedFrame) bool { return slices.Contains(f.To, listener) }
 	switch {
 	case r.HasListeners() && !slices.Contains(handles, fsm.HandlesListeners):
-		return errors.New("it has publish or close, but its version does not handle listeners; add `handles: [listeners]` to the template, below `turns: true`, or deploy with --handles listeners")
+		return errors.New("it has publish or close, but its version does not handle listeners; add `handles: [listeners]` to the template, or listeners to the handles that it has, or deploy with --handles listeners")
 	case listener != "" && r.Defers:
 		return errors.New("it has defer, but a listener has no response to wait for; publish to it instead")
 	case kind == durablekeys.KindOpen && (slices.Contains(r.Close, listener) || slices.ContainsFunc(r.Publish, namesOwn)):

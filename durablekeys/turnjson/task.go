@@ -144,7 +144,7 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 	case onlyReads:
 		return errors.New("it starts or cancels a task, but a GET or HEAD cannot change anything; use POST")
 	case !slices.Contains(handles, fsm.HandlesTasks):
-		return errors.New("it starts or cancels a task, but its version does not handle tasks; add `handles: [tasks]` to the template, below `turns: true`, or deploy with --handles tasks")
+		return errors.New("it starts or cancels a task, but its version does not handle tasks; add `handles: [tasks]` to the template, or tasks to the handles that it has, or deploy with --handles tasks")
 	}
 	return nil
 }

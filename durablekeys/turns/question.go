@@ -74,7 +74,7 @@ func (q *question) errNotAllowed() error {
 
 func errNoQuestions() error {
 	return fsm.Errorf(durablekeys.Unhandled, "", "", "its version does not handle questions; "+
-		"add `handles: [questions]` to its template, below `turns: true`, or deploy with --handles questions")
+		"add `handles: [questions]` to its template, or questions to the handles that it has, or deploy with --handles questions")
 }
 
 // explain returns the error of a question's turn as its asker may read it.
