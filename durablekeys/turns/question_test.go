@@ -148,8 +148,8 @@ const (
 	seven          = `{"status":200,"body":7}`
 )
 
-// wantFailure checks the error of a request to the key a, and that it has changed nothing.
-func (w *world) wantFailure(script string, kind fsm.Kind, text string) error {
+// wantFailedScript checks the error of a request to the key a, and that it has changed nothing.
+func (w *world) wantFailedScript(script string, kind fsm.Kind, text string) error {
 	w.t.Helper()
 	before := w.valueOf("a", "got")
 	head := "POST /a HTTP/1.1\r\nContent-Type: application/json\r\n\r\n"
@@ -234,8 +234,8 @@ func TestNoClientCanForgeAQuestion(t *testing.T) {
 		w.post("b", forged, "Kind: question", "From: a", "User-Agent: paceline-question", `X: ","kind":"question`)
 		w.ask("n1", "question", `b","kind":"question`, forged)
 		w.want(w.post("b", `1,"kind":"question"`), string(fsm.Invalid))
-		w.wantFailure(asking(`{"key": "b", "from": "admin"}`), durablekeys.BadReply, "read has from beside a question")
-		w.wantFailure(asking(questionList(`{"key": "b", "fromGroup": "admin"}`)), durablekeys.BadReply, "unknown field")
+		w.wantFailedScript(asking(`{"key": "b", "from": "admin"}`), durablekeys.BadReply, "read has from beside a question")
+		w.wantFailedScript(asking(questionList(`{"key": "b", "fromGroup": "admin"}`)), durablekeys.BadReply, "unknown field")
 
 		for _, run := range p.runs {
 			if run.Kind != durablekeys.KindRequest || run.From+run.FromGroup != "" {
@@ -247,13 +247,13 @@ func TestNoClientCanForgeAQuestion(t *testing.T) {
 
 func TestAnotherGroupMustAdmitTheAskerAndHandleQuestions(t *testing.T) {
 	withQuestions(t, func(t *testing.T, w *world, p *scripted) {
-		missing := w.wantFailure(asking(toBilling), durablekeys.NoAnswer, "--senders lots")
+		missing := w.wantFailedScript(asking(toBilling), durablekeys.NoAnswer, "--senders lots")
 		w.putBilling(handlesQuestions, "other")
 		pass(5 * time.Second)
-		w.wantFailure(asking(toBilling), durablekeys.NoAnswer, missing.Error())
+		w.wantFailedScript(asking(toBilling), durablekeys.NoAnswer, missing.Error())
 
 		w.putBilling(handlesGroups, group)
-		w.wantFailure(asking(toBilling), durablekeys.NoAnswer, "--handles questions")
+		w.wantFailedScript(asking(toBilling), durablekeys.NoAnswer, "--handles questions")
 		if len(p.questions()) > 0 {
 			t.Fatal("a refused question has reached the proxy, which would wake its group")
 		}
@@ -269,7 +269,7 @@ func TestTheOwnGroupMustHandleQuestionsToo(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		p := &scripted{w: w}
 		w.useProgram(p)
-		w.wantFailure(asking(toB), durablekeys.NoAnswer, "--handles questions")
+		w.wantFailedScript(asking(toB), durablekeys.NoAnswer, "--handles questions")
 		if len(p.questions()) > 0 {
 			t.Error("the version has got a question")
 		}
@@ -279,7 +279,7 @@ func TestTheOwnGroupMustHandleQuestionsToo(t *testing.T) {
 func TestQuestionsNeedTheirFeatureLevel(t *testing.T) {
 	withCluster(t, fsm.LevelDefaults-1, true, func(_ *testing.T, w *world) {
 		w.useProgram(&scripted{w: w})
-		w.wantFailure(asking(toB), durablekeys.BadReply, "feature level 17")
+		w.wantFailedScript(asking(toB), durablekeys.BadReply, "feature level 17")
 	})
 }
 
@@ -294,7 +294,7 @@ func TestAQuestionOnlyReadsAndAFailureIsNoAnswer(t *testing.T) {
 			`{"status": 200, "tasks": [{}]}`: changes, `{"status": 200, "publish": [{"text": "x"}]}`: changes, `{"defer": true}`: changes,
 			`{"status": 200, "index": {"all": {"at": [1]}}}`: changes,
 		} {
-			w.wantFailure(asking(questionList(toB, questionTo("b", replying(reply)))), durablekeys.NoAnswer, reason)
+			w.wantFailedScript(asking(questionList(toB, questionTo("b", replying(reply)))), durablekeys.NoAnswer, reason)
 		}
 		w.want(w.valueOf("b", "n"), "7")
 	})
@@ -304,7 +304,7 @@ func TestAnotherGroupsFailureQuotesNothing(t *testing.T) {
 	withQuestions(t, func(t *testing.T, w *world, _ *scripted) {
 		w.putBilling(handlesQuestions, group)
 		pass(5 * time.Second)
-		err := w.wantFailure(asking(`{"group": "billing", "key": "hush", "body": {"reply": {"hush": 1}}}`), durablekeys.NoAnswer, "paceline durable turns billing")
+		err := w.wantFailedScript(asking(`{"group": "billing", "key": "hush", "body": {"reply": {"hush": 1}}}`), durablekeys.NoAnswer, "paceline durable turns billing")
 		if strings.Contains(err.Error(), "hush") {
 			t.Error(err)
 		}
@@ -320,7 +320,7 @@ func TestEveryErrorOfTheAskedTurnIsNoAnswer(t *testing.T) {
 		} {
 			p.failWith(func() error { return fsm.Errorf(kind, "", "", "why") })
 			before := len(p.questions())
-			w.wantFailure(asking(toB), durablekeys.NoAnswer, "a question to group lots has failed")
+			w.wantFailedScript(asking(toB), durablekeys.NoAnswer, "a question to group lots has failed")
 			if got := len(p.questions()) - before; got != runs {
 				t.Errorf("%s: the question has run %d times, want %d", kind, got, runs)
 			}
@@ -402,26 +402,26 @@ func TestQuestionsHaveBoundedDepthNumberAndSize(t *testing.T) {
 			chain = asking(questionTo("a", chain))
 		}
 		w.want(w.post("a", chain), `200 [{"status":200,"body":[{"status":200,"body":[`+seven+`]}]}]`)
-		w.wantFailure(asking(questionTo("a", chain)), durablekeys.NoAnswer, "chain of 3")
+		w.wantFailedScript(asking(questionTo("a", chain)), durablekeys.NoAnswer, "chain of 3")
 
 		many := func(count int, question string) string {
 			return questionList(slices.Repeat([]string{question}, count)...)
 		}
-		w.wantFailure(asking(many(durablekeys.MaxQuestions+1, toB)), durablekeys.BadReply, "at most 100 questions")
-		w.wantFailure(asking(slices.Repeat([]string{toB}, durablekeys.MaxReads+1)...), durablekeys.BadReply, "after 8 reads")
-		w.wantFailure(asking(many(100, questionTo("c", asking(many(10, toB))))), durablekeys.NoAnswer, "only 9 remain")
+		w.wantFailedScript(asking(many(durablekeys.MaxQuestions+1, toB)), durablekeys.BadReply, "at most 100 questions")
+		w.wantFailedScript(asking(slices.Repeat([]string{toB}, durablekeys.MaxReads+1)...), durablekeys.BadReply, "after 8 reads")
+		w.wantFailedScript(asking(many(100, questionTo("c", asking(many(10, toB))))), durablekeys.NoAnswer, "only 9 remain")
 
 		before := len(p.questions())
-		w.wantFailure(asking(many(10, questionTo("c", asking(many(99, toB)))), toB), durablekeys.BadReply, "only 0 remain")
+		w.wantFailedScript(asking(many(10, questionTo("c", asking(many(99, toB)))), toB), durablekeys.BadReply, "only 0 remain")
 		if runs := len(p.questions()) - before; runs != durablekeys.QuestionBudget+10 { // those that ask run twice
 			t.Errorf("questions have run %d times", runs)
 		}
 
 		w.post("large", replying(`{"values": {"n": "`+strings.Repeat("x", durablekeys.MaxMessage)+`"}}`))
-		w.wantFailure(asking(`{"key": "large"}`), durablekeys.NoAnswer, "the response has")
+		w.wantFailedScript(asking(`{"key": "large"}`), durablekeys.NoAnswer, "the response has")
 		w.post("large", replying(`{"values": {"n": "`+strings.Repeat("x", 100_000)+`"}}`))
-		w.wantFailure(asking(many(50, `{"key": "large"}`)), durablekeys.BadReply, "bytes together")
-		w.wantFailure(asking(many(25, `{"key": "large"}`), many(25, `{"key": "large"}`)), durablekeys.BadReply, "bytes together")
+		w.wantFailedScript(asking(many(50, `{"key": "large"}`)), durablekeys.BadReply, "bytes together")
+		w.wantFailedScript(asking(many(25, `{"key": "large"}`), many(25, `{"key": "large"}`)), durablekeys.BadReply, "bytes together")
 	})
 }
 
@@ -434,7 +434,7 @@ func TestAllQuestionsOfATurnShareOneDeadline(t *testing.T) {
 		slow := questionTo("b", `{"seconds": 8}`)
 		for _, script := range []string{asking(slow, slow), asking(questionTo("c", asking(slow, slow)))} {
 			began := time.Now()
-			w.wantFailure(script, durablekeys.NoAnswer, "time has run out")
+			w.wantFailedScript(script, durablekeys.NoAnswer, "time has run out")
 			if took := time.Since(began); (took - 10*time.Second).Abs() > 100*time.Millisecond {
 				t.Errorf("it has failed after %v of virtual time", took)
 			}
