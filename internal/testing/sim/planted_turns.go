@@ -54,6 +54,7 @@ func TurnBugs() []Bug {
 		BugEarlyResponse, BugDirtyRead, BugEarlyMessage, BugLostLeadersState, BugLostReceipt, BugLostProxyReceipt, BugMessageSentTwice,
 		BugDroppedMessage, BugSwappedMessages, BugKeptReceipts, BugEarlyTimers, BugUnlistedAlarm, BugTornTurn, BugUnknownAsFailed, BugChangingID,
 		BugForbiddenSender,
+		BugKeptRound, BugIgnoredLabels,
 		BugRepeatedRepair, BugRetryDiscards,
 		BugEarlyLateResponse, BugSecondResponse,
 		BugEarlyTask, BugSecondResult,

@@ -45,6 +45,8 @@ type TurnStats struct {
 	ToOtherGroups int
 	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
 	Repairs [len(repairActions)]int
+	// Rounds counts the runs in rounds and batches.
+	Rounds RoundStats
 	// Results counts the tasks whose results were checked.
 	Results   int
 	Listeners ListenerStats
@@ -71,6 +73,7 @@ func (s *TurnStats) add(o TurnStats) {
 	for n, count := range o.Late {
 		s.Late[n] += count
 	}
+	s.Rounds.add(o.Rounds)
 	s.ToOtherGroups += o.ToOtherGroups
 	s.Results += o.Results
 	s.Listeners.add(o.Listeners)

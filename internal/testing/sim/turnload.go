@@ -37,6 +37,7 @@ const (
 type turnLoad struct {
 	*durableService
 	history   turnHistory
+	rounds    roundLoad
 	operator  operator
 	desks     desks
 	ledger    ledgerLoad
@@ -49,6 +50,7 @@ type turnLoad struct {
 
 func newTurnLoad(w *World) *turnLoad {
 	t := &turnLoad{durableService: w.service}
+	t.rounds.t = t
 	t.operator.t = t
 	t.desks.t = t
 	t.ledger.t = t
@@ -73,6 +75,7 @@ func (t *turnLoad) run(ctx context.Context) {
 	if t.hasOperator() {
 		t.requests.Go(func() { t.operator.run(ctx) })
 	}
+	t.requests.Go(func() { t.rounds.run(ctx) })
 	t.requests.Go(func() { t.desks.run(ctx) })
 	t.requests.Go(func() { t.ledger.run(ctx) })
 	if t.hasTasks() {
@@ -232,6 +235,7 @@ func (t *turnLoad) finish(ctx context.Context) {
 		t.w.violate(nothingIsLeft, "%s after the cluster has converged, %d entries never expire, among them %q", alarmsEndWithin, len(left), left[:min(len(left), 5)])
 	}
 
+	t.rounds.check(ctx)
 	t.desks.readLast()
 	t.ledger.check(ctx)
 	t.tasks.check()

@@ -60,22 +60,30 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	if listledger.IsOwnKey(turn.Key) {
 		handle, turn.Handles = p.t.bookings.handle, []string{fsm.HandlesQuestions}
 	}
+
+	o := p.simulateOwner(owner.Instance, host)
+	if isSettled, err := o.awaitRound(ctx, turn, &roundTurn{handle: handle}); isSettled {
+		return err
+	}
+
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)
 		return p.interruptedOr(ctx, durablekeys.BadReply)
 	}
 
-	err = pause(ctx, p.t.drawWork()+p.t.frozenFor(owner.Instance))
-	switch {
-	case err != nil || !p.reaches(host) || !host.runs(owner.Instance) || p.t.failsOneIn(40):
-		return p.interruptedOr(ctx, durablekeys.OwnerLost)
-	case p.t.failsOneIn(100):
-		return p.interruptedOr(ctx, durablekeys.TimedOut)
-	case p.t.failsOneIn(100):
+	took := p.t.drawWork() + p.t.frozenFor(owner.Instance)
+	_ = pause(ctx, took) // an interruption is a loss
+	if err := o.drawLoss(ctx); err != nil {
+		return err
+	}
+	if p.t.failsOneIn(100) {
 		reply = reply[:len(reply)-1]
 	}
 
+	if turn.Delivery == nil {
+		o.gate.NoteReply(took)
+	}
 	_, err = turn.Accept(reply)
 	r.isAccepted = err == nil
 	return err

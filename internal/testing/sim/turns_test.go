@@ -24,7 +24,7 @@ func TestTurns(t *testing.T) {
 		for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
 			t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 				t.Parallel()
-				r := simulate(t, sim.Options{Seed: uint64(seed), Clients: sim.NoClients, Load: *loadTime, Turns: true})
+				r := simulate(t, sim.Options{Seed: uint64(seed), Clients: sim.NoClients, Load: *loadTime, Turns: true, Batches: seed%2 == 1})
 				requireNoViolations(t, r)
 
 				mu.Lock()
@@ -42,7 +42,8 @@ func TestTurns(t *testing.T) {
 	common = min(common, s.ToOtherGroups, s.Bookings.Least(), s.Bookings.Unknown)
 	l := s.Listeners
 	common = min(common, l.Opened, l.Frames, l.Delivered, l.CaughtUp, l.AcrossLeaders, l.ByProgram)
-	rare := min(l.Lost, l.OfDeadNodes, s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
+	common = min(common, s.Rounds.Batched, s.Rounds.Waited-s.Rounds.Batched, s.Rounds.Reordered)
+	rare := min(s.Rounds.LostTogether, l.Lost, l.OfDeadNodes, s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
 		t.Error("one of these cases was never checked")
@@ -74,6 +75,9 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugRetryDiscards:    {"a repair has exactly its effect"},
 	sim.BugEarlyTask:        {"only committed tasks begin"},
 	sim.BugSecondResult:     {"a task has exactly one result"},
+
+	sim.BugKeptRound:     {"a turn leaves its round once"},
+	sim.BugIgnoredLabels: {"no response is lost"},
 
 	sim.BugEarlyLateResponse: {"a late response comes from a committed turn"},
 	sim.BugSecondResponse:    {"a deferred request has one response"},
@@ -111,24 +115,32 @@ func TestPlantedTurnBugs(t *testing.T) {
 	skipWithRaceDetector(t)
 
 	for _, bug := range sim.TurnBugs() {
-		t.Run(strings.ReplaceAll(string(bug), " ", "-"), func(t *testing.T) {
-			t.Parallel()
-			checks := slices.Clone(plantedInTurns[bug])
-			if len(checks) == 0 {
-				t.Fatal("no check is named for it")
-			}
+		name := strings.ReplaceAll(string(bug), " ", "-")
+		t.Run(name+"/batches", func(t *testing.T) { findTurnBug(t, bug, true) })
+		if bug != sim.BugIgnoredLabels {
+			t.Run(name+"/singly", func(t *testing.T) { findTurnBug(t, bug, false) })
+		}
+	}
+}
 
-			for try := 0; try < tries && len(checks) > 0; try++ {
-				r := simulate(t, plantedTurnOptions(bug, 500+*firstSeed+try))
-				checks = slices.DeleteFunc(checks, func(check string) bool {
-					by := seen(r.Violations, []string{check})
-					t.Logf("try %d, %q: %s", try+1, check, by)
-					return by != ""
-				})
-			}
-			if len(checks) > 0 {
-				t.Errorf("not seen by %q with %d seeds", checks, tries)
-			}
+func findTurnBug(t *testing.T, bug sim.Bug, hasBatches bool) {
+	t.Parallel()
+	checks := slices.Clone(plantedInTurns[bug])
+	if len(checks) == 0 {
+		t.Fatal("no check is named for it")
+	}
+
+	for try := 0; try < tries && len(checks) > 0; try++ {
+		o := plantedTurnOptions(bug, 500+*firstSeed+try)
+		o.Batches = hasBatches
+		r := simulate(t, o)
+		checks = slices.DeleteFunc(checks, func(check string) bool {
+			by := seen(r.Violations, []string{check})
+			t.Logf("try %d, %d runs in batches, %q: %s", try+1, r.Stats.Turns.Rounds.Batched, check, by)
+			return by != ""
 		})
+	}
+	if len(checks) > 0 {
+		t.Errorf("not seen by %q with %d seeds", checks, tries)
 	}
 }

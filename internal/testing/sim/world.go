@@ -69,6 +69,8 @@ type Options struct {
 	Durable bool
 	// Turns adds that group with a program that has turns, in the place of Durable. Its keys also send each other messages.
 	Turns bool
+	// Batches, with Turns, lets the program get the turns of a round in one request.
+	Batches bool
 	// Failover, with Durable, replaces its load by one fault of an owner's machine. Only Kind and OnLeader count.
 	Failover Fault
 	// Faults are the kinds of fault to draw from; all by default. An empty list
