@@ -32,7 +32,7 @@ func TestOlderNodeInABankThroughEverything(t *testing.T) {
 	f.startAll()
 	f.whole()
 	f.reachesLevel(old.Level)
-	deployBank(t, f).goThroughEverything(t)
+	deployBank(t, f, bankProgram).goThroughEverything(t)
 }
 
 func (b *bankFleet) goThroughEverything(t *testing.T) {
@@ -104,11 +104,12 @@ type bankFleet struct {
 // openBank deploys the bank without instances, and begins to pay.
 func openBank(t *testing.T, f keysFleet) *bankFleet {
 	f.reachesNewestLevel()
-	return deployBank(t, f)
+	return deployBank(t, f, bankProgram)
 }
 
-func deployBank(t *testing.T, f keysFleet) *bankFleet {
-	f.cli("deploy", "bank", bankProgram, "--shard-key", "path:2", "--turns", "--idempotency-ttl", "3h", "--min", "0", "--max", "20", "--bake", "1s")
+// deployBank is openBank for a cluster of any feature level. program is the file to deploy, and its further flags.
+func deployBank(t *testing.T, f keysFleet, program ...string) *bankFleet {
+	f.cli(append([]string{"deploy", "bank", "--shard-key", "path:2", "--turns", "--idempotency-ttl", "3h", "--min", "0", "--max", "20", "--bake", "1s"}, program...)...)
 	f.cli("group", "scale", "bank", "0", "--wait")
 	f.settled("bank-data", len(f.nodes))
 
