@@ -77,15 +77,13 @@ func TestFailureRules(t *testing.T) {
 	fsmtest.CheckRules(t, failureRules, "Parked|Crash|Suspect|StoppingHealthy|WaitingWorkIsNot")
 }
 
-const indexServer = "../../keyvalue/store/durableindexserve.go"
-
 // listRules are those of reading an index (ADR 155).
 var listRules = []fsmtest.Rule{
-	{Name: "a list waits for commits", File: indexServer, With: "s.done != nil && ", Without: "false && "},
-	{Name: "a list confirms its leaders", File: indexServer, With: "d.e.confirm(ctx, claims)", Without: ""},
-	{Name: "an unchecked leader gives no list", File: indexServer, With: "s.IsProvisional() && ", Without: "false && "},
-	{Name: "a shard with more of the page is read again", File: indexServer, With: "case s.mayHaveMoreOf(first, wanted, read):", Without: "case false:"},
-	{Name: "a shard copies only its share", File: indexServer, With: "firstShare+2*wanted/len(shards)", Without: "wanted"},
+	{Name: "a list waits for commits", File: "../../keyvalue/store/durableindexserve.go", With: "s.done != nil && ", Without: "false && "},
+	{Name: "a list confirms its leaders", File: "../../keyvalue/store/durableindexserve.go", With: "d.e.confirm(ctx, claims)", Without: ""},
+	{Name: "an unchecked leader gives no list", File: "../../keyvalue/store/durableindexserve.go", With: "s.IsProvisional() && ", Without: "false && "},
+	{Name: "a shard with more of the page is read again", File: "../../keyvalue/store/durableindexserve.go", With: "case s.mayHaveMoreOf(first, wanted, read):", Without: "case false:"},
+	{Name: "a shard copies only its share", File: "../../keyvalue/store/durableindexserve.go", With: "firstShare+2*wanted/len(shards)", Without: "wanted"},
 	{Name: "a list needs every node", File: "../../keyvalue/store/list.go", With: "if missing < 0 {", Without: "if true {"},
 	{Name: "a cursor only narrows a range", File: "../../sharding/logged/table.go", With: "min(s.Before, key)", Without: "key"},
 }
