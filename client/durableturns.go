@@ -75,6 +75,8 @@ type DurableTurn struct {
 	Deleted []string `json:"deleted,omitempty"`
 	// Indexes has the names of the indexes in which its reply has declared or removed the key's entries.
 	Indexes []string `json:"indexes,omitempty"`
+	// Listed has the names of the indexes that it has read.
+	Listed []string `json:"listed,omitempty"`
 	// Alarm is "set" or "cancelled" if its reply has done that.
 	Alarm string `json:"alarm,omitempty"`
 	// Started has the questions that it has asked, the messages that it has sent, the tasks that it has started, and the listener that it has accepted.

@@ -55,6 +55,8 @@ type TurnRecord struct {
 	Omitted   int            `json:"omitted,omitempty"`
 	// Indexes has the names of the indexes in which the turn has declared or removed entries.
 	Indexes []string `json:"indexes,omitempty"`
+	// Listed has the names of those that it has read.
+	Listed []string `json:"listed,omitempty"`
 
 	// Size is that of the JSON of a failed turn; 0 if it has none. IsSavable says that the node still has that JSON.
 	Size      int  `json:"size,omitempty"`

@@ -40,7 +40,7 @@ func (t *Tally) AddField(body []byte, field string) error {
 	}
 
 	if value != nil && !valuejson.IsNull(value) && !t.add(value) {
-		return fsm.Errorf(fsm.Conflict, "", "", "an entry's body has something else than a number as %.40q, so that field has no sum", field)
+		return fsm.Errorf(fsm.Conflict, "", "", "an entry's body has %.40q, but not as a number that can be added, so that field has no sum", field)
 	}
 	return nil
 }

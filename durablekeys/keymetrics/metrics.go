@@ -26,8 +26,9 @@ type Metrics struct {
 	cluster Cluster
 	backlog func() durablekeys.ErasureBacklog
 
-	phases  *prometheus.HistogramVec
-	repairs *prometheus.CounterVec
+	phases     *prometheus.HistogramVec
+	indexReads *prometheus.HistogramVec
+	repairs    *prometheus.CounterVec
 
 	mu sync.RWMutex
 	// groups are those that have series, which are deleted with their data.
@@ -43,10 +44,10 @@ type phaseSeries struct{ queue, program, commit prometheus.Observer }
 var erasureBacklog = prometheus.NewDesc("paceline_erasure_backlog_seconds",
 	"For how long this node's files may have had deleted values of durable keys. The daily erasure keeps it below a day.", nil, nil)
 
-// The results of a repair.
+// The results of a repair, and of a read of an index.
 const (
-	repaired = "ok"
-	refused  = "failed"
+	succeeded = "ok"
+	failed    = "failed"
 )
 
 // New returns the metrics of a node. backlog is that of its [durablekeys.Eraser].
@@ -61,6 +62,11 @@ func New(cluster Cluster, backlog func() durablekeys.ErasureBacklog) *Metrics {
 			Help:    "Time that this node's turns have spent in each phase: in the queue for their key and a slot, in the program, waiting for their commit, and in reads of other keys and of indexes. A GET, a HEAD or a question has no queue. A task, and a turn that writes nothing, have no commit.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60, 600},
 		}, []string{"group", "kind", "phase"}),
+		indexReads: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "paceline_index_read_seconds",
+			Help:    "Time that this node's turns have waited for each read of an index, by kind (page, count or sum) and result: ok or failed.",
+			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, 1, 10},
+		}, []string{"group", "kind", "result"}),
 		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "paceline_repairs_total",
 			Help: "Changes of durable keys that operators have sent to this node, such as by durable set, import or retry, by result: ok or failed.",
@@ -84,6 +90,14 @@ func (m *Metrics) ObserveTurn(o *turns.Outcome) {
 	}
 	if !skipsCommit && series.commit != nil {
 		series.commit.Observe(o.InCommit.Seconds())
+	}
+
+	for _, read := range o.Listed { // the index is no label, because a program may compute its name
+		result := succeeded
+		if read.HasFailed {
+			result = failed
+		}
+		m.indexReads.WithLabelValues(o.Group, read.Kind, result).Observe(read.Took.Seconds())
 	}
 }
 
@@ -126,9 +140,9 @@ func (c countedRepairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs
 
 func (m *Metrics) countRepairs(group string, results []durablekeys.Repaired) {
 	for _, r := range results {
-		result := repaired
+		result := succeeded
 		if r.Err != nil {
-			result = refused
+			result = failed
 		}
 		m.repairs.WithLabelValues(group, result).Inc()
 	}
@@ -141,6 +155,7 @@ func (m *Metrics) countRepairs(group string, results []durablekeys.Repaired) {
 // Describe implements [prometheus.Collector].
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.phases.Describe(out)
+	m.indexReads.Describe(out)
 	m.repairs.Describe(out)
 	out <- erasureBacklog
 }
@@ -149,6 +164,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	m.followGroups(m.cluster.State())
 	m.phases.Collect(out)
+	m.indexReads.Collect(out)
 	m.repairs.Collect(out)
 
 	var age time.Duration
@@ -167,6 +183,7 @@ func (m *Metrics) followGroups(st *fsm.State) {
 		if _, hasData := st.DurableData(group); !hasData {
 			delete(m.groups, group)
 			m.phases.DeletePartialMatch(prometheus.Labels{"group": group})
+			m.indexReads.DeletePartialMatch(prometheus.Labels{"group": group})
 			m.repairs.DeletePartialMatch(prometheus.Labels{"group": group})
 		}
 	}
@@ -174,8 +191,8 @@ func (m *Metrics) followGroups(st *fsm.State) {
 
 	for _, k := range st.Keyspaces.All() {
 		if k.IsDurableData() {
-			m.repairs.WithLabelValues(k.Durable, repaired)
-			m.repairs.WithLabelValues(k.Durable, refused)
+			m.repairs.WithLabelValues(k.Durable, succeeded)
+			m.repairs.WithLabelValues(k.Durable, failed)
 			m.groups[k.Durable] = true
 		}
 	}

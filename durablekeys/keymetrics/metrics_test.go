@@ -76,6 +76,8 @@ func TestSeriesFollowAGroupsData(t *testing.T) {
 	m.CountRepairs(repairer{}).Repair(t.Context(), data, make([]durablekeys.Repair, 3))
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "committed", InQueue: time.Second, InProgram: 2 * time.Second, InCommit: 3 * time.Second})
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "task", InProgram: 4 * time.Second})
+	listed := []turns.IndexRead{{Index: "a", Kind: "page", Took: time.Second}, {Index: "b", Kind: "page", Took: time.Second}, {Index: "a", Kind: "sum", Took: 7 * time.Second, HasFailed: true}}
+	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "failed", OnlyReads: true, Listed: listed})
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "read", OnlyReads: true, InQueue: 1, InProgram: 5 * time.Second, InCommit: 1})
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "failed", InQueue: 30 * time.Second, InCommit: 1}) // the queue has refused it
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "failed", InProgram: time.Second, InCommit: 1})
@@ -83,6 +85,7 @@ func TestSeriesFollowAGroupsData(t *testing.T) {
 	wantSeries(t, m, map[string]float64{
 		"paceline_turns_phase_seconds bank request queue": 31, "paceline_turns_phase_seconds bank request program": 8,
 		"paceline_turns_phase_seconds bank request commit": 3, "paceline_turns_phase_seconds bank task program": 4, "paceline_turns_phase_seconds bank task queue": 0,
+		"paceline_index_read_seconds bank page ok": 2, "paceline_index_read_seconds bank sum failed": 7,
 		"paceline_repairs_total bank ok": 1, "paceline_repairs_total bank failed": 2, "paceline_erasure_backlog_seconds": 3600,
 	})
 

@@ -56,7 +56,7 @@ func (e *erasure) redact(group string, data []byte, hasTheirData bool) (_ []byte
 	before := encodeRecord(&r)
 	isTheirMessage := e.isLinkedBy(group, r.CausedBy)
 	concerns := func(text string) bool { return isTheirMessage || e.names.areInShortened(text) }
-	listed := len(r.Changed) + len(r.Deleted) + len(r.Indexes) + len(r.Started)
+	listed := len(r.Changed) + len(r.Deleted) + len(r.Indexes) + len(r.Listed) + len(r.Started)
 
 	switch {
 	case isTheirMessage:
@@ -74,8 +74,9 @@ func (e *erasure) redact(group string, data []byte, hasTheirData bool) (_ []byte
 	r.Changed = slices.DeleteFunc(r.Changed, concerns)
 	r.Deleted = slices.DeleteFunc(r.Deleted, concerns)
 	r.Indexes = slices.DeleteFunc(r.Indexes, concerns)
+	r.Listed = slices.DeleteFunc(r.Listed, concerns)
 	r.Started = slices.DeleteFunc(r.Started, func(l durablekeys.TurnLink) bool { return e.isLinkedBy(group, &l) })
-	r.Omitted += listed - len(r.Changed) - len(r.Deleted) - len(r.Indexes) - len(r.Started)
+	r.Omitted += listed - len(r.Changed) - len(r.Deleted) - len(r.Indexes) - len(r.Listed) - len(r.Started)
 	for n, l := range r.Started {
 		if l.Name != "" && concerns(l.Name) {
 			r.Started[n].Name = erasedText

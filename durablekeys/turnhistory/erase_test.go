@@ -116,7 +116,8 @@ func TestAnErasureLeavesNoMention(t *testing.T) {
 		"an index's name": func(_ *fixture, o *turns.Outcome) {
 			o.Effects.Index = &entries.IndexChange{Indexes: []string{"of-anna"}}
 		},
-		"a body": func(f *fixture, o *turns.Outcome) { *o = f.message("ben", o.Key, `{"anna":"hush"}`) },
+		"a listed index": func(_ *fixture, o *turns.Outcome) { o.Listed = []turns.IndexRead{{Index: "of-anna"}} },
+		"a body":         func(f *fixture, o *turns.Outcome) { *o = f.message("ben", o.Key, `{"anna":"hush"}`) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
@@ -147,6 +148,7 @@ func TestAnErasureKeepsTheRestOfARecord(t *testing.T) {
 		Index:   &entries.IndexChange{Indexes: []string{"by-date"}},
 		Respond: []durablekeys.LateResponse{{To: "r1", Response: []byte("HTTP/1.1 402 Payment Required\r\n\r\n")}},
 	}
+	o.Listed = []turns.IndexRead{{Index: "by-seat"}}
 	f.Add(o)
 	want := f.recordsOf(o)
 	want[0].Started, want[0].Omitted = want[0].Started[1:], 1

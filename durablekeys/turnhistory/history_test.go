@@ -113,10 +113,12 @@ func TestARecordHasOnlyTheNamesOfIndexes(t *testing.T) {
 	o := f.committed("anna")
 	indexes := strings.Fields("a b c d e f g h i j k l m n o p q")
 	o.Effects.Index, _ = entries.NewIndexChange(indexes, []durablekeys.IndexEntry{{Index: "a", At: []byte(`["hush"]`), Body: []byte(`"hush"`)}})
+	o.Listed = []turns.IndexRead{{Index: "z"}, {Index: "a"}, {Index: "z"}}
 	f.Add(o)
 
 	r := f.list("anna").Records[0]
 	f.want("the record", []any{r.Indexes, r.Omitted, strings.Contains(fmt.Sprint(r), "hush")}, []any{indexes[:16], 1, false})
+	f.want("the indexes that it has read", r.Listed, "[z a]")
 }
 
 func TestADeferredRequestGetsItsStatusFromALaterTurn(t *testing.T) {

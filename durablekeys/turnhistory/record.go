@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -26,8 +27,8 @@ const (
 // appendRecord appends the record of a turn, without its key and times. It takes nothing from a header, a request's body or a response.
 func appendRecord(b []byte, o *turns.Outcome) []byte {
 	result, status, failure := endingOf(o)
-	indexes := indexesOf(o)
-	omitted := max(0, len(o.Changed)-maxNames) + max(0, len(indexes)-maxNames)
+	indexes, listed := indexesOf(o), listedBy(o)
+	omitted := max(0, len(o.Changed)-maxNames) + max(0, len(indexes)-maxNames) + max(0, len(listed)-maxNames)
 	for _, count := range []int{len(o.Asked), len(o.Effects.Send), len(o.Effects.Tasks), len(o.Effects.Respond)} {
 		omitted += max(0, count-maxLinks)
 	}
@@ -37,6 +38,7 @@ func appendRecord(b []byte, o *turns.Outcome) []byte {
 	b = appendNumbers(b, int64(o.InQueue), int64(o.InProgram), int64(o.InCommit), int64(o.InReads))
 	b = appendChanges(b, o.Changed[:min(len(o.Changed), maxNames)])
 	b = appendNames(b, indexes[:min(len(indexes), maxNames)])
+	b = appendNames(b, listed[:min(len(listed), maxNames)])
 	b = appendResponses(b, o.Effects.Respond[:min(len(o.Effects.Respond), maxLinks)])
 	b = appendLinkToCause(b, o)
 	return appendStarted(b, o)
@@ -68,6 +70,9 @@ func readRecord(data []byte) (r durablekeys.TurnRecord) {
 		r.Indexes = append(r.Indexes, text())
 	}
 	for range number() {
+		r.Listed = append(r.Listed, text())
+	}
+	for range number() {
 		r.Responded = append(r.Responded, durablekeys.TurnResponse{To: text(), Status: number()})
 	}
 
@@ -94,7 +99,7 @@ func encodeRecord(r *durablekeys.TurnRecord) []byte {
 		b = appendNumbers(appendTexts(b, name), 0)
 	}
 
-	b = appendNames(b, r.Indexes)
+	b = appendNames(appendNames(b, r.Indexes), r.Listed)
 	b = appendNumbers(b, int64(len(r.Responded)))
 	for _, late := range r.Responded {
 		b = appendNumbers(appendTexts(b, late.To), int64(late.Status))
@@ -157,6 +162,16 @@ func indexesOf(o *turns.Outcome) []string {
 		return nil
 	}
 	return o.Effects.Index.Indexes
+}
+
+// listedBy returns the name of each index that a turn has read, once.
+func listedBy(o *turns.Outcome) (names []string) {
+	for _, read := range o.Listed {
+		if !slices.Contains(names, read.Index) {
+			names = append(names, read.Index)
+		}
+	}
+	return names
 }
 
 func appendNames(b []byte, names []string) []byte {

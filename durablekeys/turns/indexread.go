@@ -2,15 +2,37 @@ package turns
 
 import (
 	"context"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// IndexRead is a turn's read of an index, for its [Outcome]. It lacks the range, which may be personal data.
+type IndexRead struct {
+	Index string
+	// Kind is "page", "count" or "sum".
+	Kind      string
+	Took      time.Duration
+	HasFailed bool
+}
+
+func kindOfRead(q *durablekeys.IndexQuery) string {
+	switch {
+	case q.Sum != "":
+		return "sum"
+	case q.IsCount:
+		return "count"
+	}
+	return "page"
+}
+
 // readIndex returns the result of a read of an index. A reply cannot name a group for it, so only a group's own turns read its indexes.
 func (t *turn) readIndex(ctx context.Context, q *durablekeys.IndexQuery) ([]byte, error) {
+	began := time.Now()
 	page, err := t.cfg.Store.ReadIndex(ctx, t.group, *q)
+	t.execution.listed = append(t.execution.listed, IndexRead{Index: q.Index, Kind: kindOfRead(q), Took: time.Since(began), HasFailed: err != nil})
 	if err != nil {
 		return nil, interrupted(ctx, t.blameIndexRead(q.Index, err))
 	}

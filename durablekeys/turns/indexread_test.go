@@ -446,7 +446,10 @@ func TestIndexIsCountedAndSummed(t *testing.T) {
 		for prefix, want := range map[string]string{"price": `10,"sum":1`, "id": `10,"sum":90071992547409930`, "none": `10,"sum":0`, "nobody": `0,"sum":0`} {
 			w.want(w.post("reader", reading(`"index": "i", "count": true, "sum": "n", "prefix": ["`+prefix+`"]`)), `200 {"count":`+want+`}`)
 		}
-		w.wantFailure(w.failureOf("reader", `"index": "i", "sum": "n"`), durablekeys.BadReply, `something else than a number as "n"`)
+		w.wantFailure(w.failureOf("reader", `"index": "i", "sum": "n"`), durablekeys.BadReply, `has "n", but not as a number`)
+
+		outcomes := w.outcomesOf("reader", durablekeys.KindRequest)
+		w.want(fmt.Sprint(outcomes[0].Listed, outcomes[len(outcomes)-1].Listed), "[{i count 0s false}] [{i sum 0s true}]")
 	})
 }
 

@@ -46,6 +46,8 @@ type Outcome struct {
 	Effects entries.Effects
 	// Asked has the turn's questions without their bodies, or only the one that has failed.
 	Asked []durablekeys.Question
+	// Listed has its reads of indexes.
+	Listed []IndexRead
 	// Changed are those of their values whose bytes differ from what the turn has got, or are in a folder.
 	Changed []durablekeys.Value
 	Err     error
@@ -66,6 +68,7 @@ type execution struct {
 	// asked has its own questions. questions also counts those that they have caused.
 	asked     []durablekeys.Question
 	questions int
+	listed    []IndexRead
 	// last is nil until the turn is sent to the program.
 	last *durablekeys.Run
 }
@@ -95,7 +98,7 @@ func (e *execution) measureRead() (end func()) {
 func (e *execution) complete(o *Outcome, cluster Cluster) {
 	o.Arrived, o.Time = e.arrived, cluster.Now().Add(-time.Since(e.began))
 	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived)+e.inRounds, e.inProgram, e.inReads
-	o.Asked = e.asked
+	o.Asked, o.Listed = e.asked, e.listed
 	if e.last == nil {
 		return
 	}

@@ -122,6 +122,9 @@ func describeDetails(t *client.DurableTurn, isWhole bool) string {
 	if t.TaskResult != "" {
 		parts = append(parts, "result "+t.TaskResult)
 	}
+	if len(t.Listed) > 0 {
+		parts = append(parts, "read index "+strings.Join(t.Listed, ", "))
+	}
 	if len(t.Changed) > 0 {
 		parts = append(parts, "set "+strings.Join(t.Changed, ", "))
 	}

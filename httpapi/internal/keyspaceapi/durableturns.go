@@ -70,7 +70,7 @@ func viewTurn(group string, r *durablekeys.TurnRecord) client.DurableTurn {
 		Time: r.Time, Tries: r.Count, FirstTry: r.First, Node: r.Node, Version: r.Version,
 		QueueSeconds: r.InQueue.Seconds(), ProgramSeconds: r.InProgram.Seconds(), CommitSeconds: r.InCommit.Seconds(), ReadSeconds: r.InReads.Seconds(),
 		Result: r.Result, Status: r.Status, Error: r.Error, Savable: r.IsSavable,
-		Changed: r.Changed, Deleted: r.Deleted, Indexes: r.Indexes, Alarm: r.Alarm, Omitted: r.Omitted,
+		Changed: r.Changed, Deleted: r.Deleted, Indexes: r.Indexes, Listed: r.Listed, Alarm: r.Alarm, Omitted: r.Omitted,
 	}
 	if r.Result == durablekeys.TurnFailed && r.TaskEnding != "" {
 		view.Error += ": " + r.TaskEnding

@@ -7,7 +7,7 @@ import { drawName } from './names.js'
 /**
  * @typedef {import('./names.js').Name} Name
  * @typedef {Name & { kind: string, id: string, group: string, name?: string }} Link a message, a question, a task or a listener, and the key at its other end
- * @typedef {{ taskResult?: string, changed?: string[], deleted?: string[], indexes?: string[], alarm?: string, started?: Link[], responded?: { to: string, status: number }[], omitted?: number }} Changes
+ * @typedef {{ taskResult?: string, changed?: string[], deleted?: string[], indexes?: string[], listed?: string[], alarm?: string, started?: Link[], responded?: { to: string, status: number }[], omitted?: number }} Changes
  * @typedef {{ queueSeconds: number, programSeconds: number, commitSeconds: number, readSeconds?: number }} Waits
  * @typedef {{ result: string, status?: number, error?: string, savable?: boolean, tries: number, firstTry: string }} Result
  * @typedef {Changes & Waits & Result & { group: string, id: string, cause: string, causedBy?: Link, traceId?: string, time: string, node: string, version?: number }} Turn
@@ -101,7 +101,7 @@ function drawChanges(t, follow) {
   const started = (t.started ?? []).map(link => (isAnswered(link) ? describeLink(link, t.group) : linkButton(describeLink(link, t.group), () => follow(link, false))))
   const responded = (t.responded ?? []).map(late => `responded to ${late.to.slice(0, SHOWN_ID)} with ${late.status}`)
   const result = t.taskResult && ['result ', h('code', null, h('bdi', null, t.taskResult))]
-  const lines = [result, values('set', t.changed), values('deleted', t.deleted), values('index', t.indexes), t.alarm && `alarm ${t.alarm}`, ...responded, ...started, t.omitted && `${t.omitted} more`].filter(Boolean)
+  const lines = [result, values('read index', t.listed), values('set', t.changed), values('deleted', t.deleted), values('index', t.indexes), t.alarm && `alarm ${t.alarm}`, ...responded, ...started, t.omitted && `${t.omitted} more`].filter(Boolean)
   return lines.length > 0 ? lines.map(line => h('div', null, line)) : '–'
 }
 
