@@ -77,7 +77,7 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugSecondResult:     {"a task has exactly one result"},
 
 	sim.BugKeptRound:     {"a turn leaves its round once"},
-	sim.BugIgnoredLabels: {"no response is lost"},
+	sim.BugIgnoredLabels: {byPorcupine, "a turn is atomic"},
 
 	sim.BugEarlyLateResponse: {"a late response comes from a committed turn"},
 	sim.BugSecondResponse:    {"a deferred request has one response"},
