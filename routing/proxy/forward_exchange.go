@@ -141,6 +141,8 @@ func (x *exchange) reuse() reuse {
 	switch {
 	case x.step == retry.TrySame:
 		return reuseNone
+	case x.shard.turn != nil && x.shard.turn.IsSuspect: // an idle connection to a dead owner would cost it another lost run
+		return reuseNone
 	case x.attempts.MayRepeat():
 		return reuseAny
 	}

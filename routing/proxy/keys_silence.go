@@ -49,9 +49,10 @@ func (x *exchange) beginWaitForOwner() {
 	}
 }
 
-// endWaitForOwner records how the wait for the head of the response has ended.
+// endWaitForOwner records how the wait for the head of the response has ended. The head of a batch's response proves
+// nothing, because a web server sends it even if all handlers hang. Its turns record their own results.
 func (x *exchange) endWaitForOwner(c *upConn, o retry.Outcome, err error) {
-	if !x.t.isDurable() || x.shard.isTask() {
+	if !x.t.isDurable() || x.shard.isTask() || x.shard.isBatch {
 		return
 	}
 

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -41,7 +43,10 @@ type batch struct {
 	// turns has nil for those that are settled.
 	turns  []*roundTurn
 	sentAt time.Duration
-	// violation is the program's first breach of the protocol; nil for none.
+	// failure is the result of the turns that get no line. With nil, they go alone.
+	failure *batchResult
+	// violation is the program's first breach of the protocol; nil for none. A lost connection is one too, because a
+	// program that cannot read a batch may just close it.
 	violation error
 }
 
@@ -56,7 +61,7 @@ func (x *exchange) fitsBatch() bool {
 func (p *Proxy) startBatch(t *target, owner *upstream, turns []*roundTurn) {
 	b := &batch{owner: owner, turns: turns}
 	if len(turns) < 2 {
-		b.settleRest(nil)
+		b.settleRest()
 		return
 	}
 	go p.sendBatch(t, b)
@@ -64,7 +69,7 @@ func (p *Proxy) startBatch(t *target, owner *upstream, turns []*roundTurn) {
 
 // sendBatch settles all turns of a batch. Those for which it has neither a reply nor a lost owner go alone.
 func (p *Proxy) sendBatch(t *target, b *batch) {
-	defer b.settleRest(nil)
+	defer b.settleRest()
 
 	size := 0
 	for _, turn := range b.turns {
@@ -80,7 +85,7 @@ func (p *Proxy) sendBatch(t *target, b *batch) {
 	_, _ = p.runOwn(t, r) // if the budget refuses the batch, its turns have their own claims
 
 	if b.violation != nil && b.owner.batchesResumeAt.Swap(int64(p.clock.Now()+batchPause)) <= int64(b.sentAt) {
-		p.log.Warn("a program that declares batches does not handle them correctly, so it gets single turns for a minute",
+		p.log.Warn("a batch has got no valid response, so its instance gets single turns for a minute",
 			"group", t.group, "instance", b.owner.id, "err", b.violation)
 	}
 }
@@ -94,11 +99,16 @@ func (b *batch) exchange(x *exchange) (int, error) {
 		o, err = b.readResponse(x, c)
 	}
 
-	switch {
-	case o == retry.Invalid:
+	if err == nil || x.claim.IsShed() || o == retry.Starved {
+		return 0, nil
+	}
+
+	o = asTimeout(o, err)
+	if o == retry.Invalid || isConnectionLost(o) {
 		b.violation = cmp.Or(b.violation, err)
-	case err != nil && !x.claim.IsShed() && o != retry.Starved:
-		b.settleRest(&batchResult{keyAttempt: keyAttempt{outcome: asTimeout(o, err), err: err}, sentAt: b.sentAt})
+	}
+	if o != retry.Invalid {
+		b.failure = &batchResult{keyAttempt: keyAttempt{outcome: o, err: err}, sentAt: b.sentAt}
 	}
 	return 0, nil
 }
@@ -128,16 +138,13 @@ func (b *batch) readResponse(x *exchange, c *upConn) (retry.Outcome, error) {
 	x.parkOrClose(c)
 
 	switch {
-	case b.isSettled():
+	case !slices.ContainsFunc(b.turns, func(turn *roundTurn) bool { return turn != nil }):
 		return retry.Answered, nil
-	case endedByClosing:
-		b.violation = nil // the program may have died within a line
-		return retry.CutOff, errBatchCut
+	case endedByClosing: // the program may have died
+		return retry.CutOff, io.ErrUnexpectedEOF
 	}
 	return retry.Invalid, errors.New("a turn has no line in the response")
 }
-
-var errBatchCut = errors.New("the connection has ended before the last reply of a batch")
 
 // takeLine settles the turn of a line. It always asks for more lines.
 func (b *batch) takeLine(line []byte) bool {
@@ -160,21 +167,12 @@ func (b *batch) settle(label int, result *batchResult) {
 	close(turn.done)
 }
 
-func (b *batch) settleRest(result *batchResult) {
+func (b *batch) settleRest() {
 	for label, turn := range b.turns {
 		if turn != nil {
-			b.settle(label, result)
+			b.settle(label, b.failure)
 		}
 	}
-}
-
-func (b *batch) isSettled() bool {
-	for _, turn := range b.turns {
-		if turn != nil {
-			return false
-		}
-	}
-	return true
 }
 
 // adopt ends a turn's attempt with what its batch has brought, as if it had gone alone.
@@ -198,6 +196,7 @@ func (x *exchange) adopt(result *batchResult) keyAttempt {
 		a = x.acceptReply(result.reply)
 	}
 
+	x.up.silence.NoteResponse(result.reply == nil, x.attemptAt+took)
 	x.countResponse(x.up.instance, a.status, took)
 	x.t.release(x.up.instance, x.now(), took)
 	return a

@@ -11,9 +11,6 @@ import (
 // The turns of requests go to their owner in rounds (ADR 154). Each keeps its own exchange, so limits, load, trials and
 // statistics count turns. Only the bytes of a round may travel together; see turn_batch.go.
 
-// suspectWait bounds the wait of a suspect for the others, one of which may hang.
-const suspectWait = 2 * time.Second
-
 // roundTurn is a turn that waits for its round.
 type roundTurn struct {
 	key  string
@@ -45,12 +42,11 @@ func (x *exchange) attemptTurn() keyAttempt {
 
 	x.attemptAt, x.alone = x.now(), false
 	joined := x.attemptAt
-	defer func() { run.Waited = x.attemptAt - joined }()
+	defer func() { run.Waited = max(x.attemptAt-joined, 0) }()
 	select {
 	case <-turn.done:
 	case <-x.shard.stopped:
-		x.t.release(owner.instance, x.now(), unknownLatency)
-		return keyAttempt{outcome: retry.ClientGone, err: errClientGone}
+		return x.abandonTurn()
 	}
 
 	if turn.result == nil {
@@ -81,19 +77,28 @@ func (p *Proxy) beginRound(t *target, owner *upstream, turns []*roundTurn) {
 // meet again in each further crash. Instead they run one at a time.
 func (x *exchange) attemptAsSuspect() keyAttempt {
 	slot := x.up.suspect
+	x.attemptAt = x.now()
 	select {
 	case slot <- struct{}{}:
-	case <-time.After(suspectWait):
+	case <-x.shard.stopped:
+		return x.abandonTurn()
+	case <-time.After(x.p.timing.suspectTurn):
 		return x.attemptAtOwner()
 	}
 
 	a := x.attemptAtOwner()
-	if a.outcome == retry.Answered {
-		<-slot
-	} else { // a dying process may still accept the next one
+	if isConnectionLost(a.outcome) { // a dying process may still accept the next one
 		time.AfterFunc(exitTime, func() { <-slot })
+	} else {
+		<-slot
 	}
 	return a
+}
+
+// abandonTurn ends the attempt of a turn whose caller has left during a wait.
+func (x *exchange) abandonTurn() keyAttempt {
+	x.t.release(x.up.instance, x.now(), unknownLatency)
+	return keyAttempt{outcome: retry.ClientGone, err: errClientGone}
 }
 
 func (i *instance) handlesBatches() bool { return slices.Contains(i.handles, fsm.HandlesBatches) }
