@@ -7,10 +7,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/client"
 )
 
 // Hosts returns those of the program's service.
 func (p *Program) Hosts() []string { return p.hosts(p.watcher.project) }
+
+// Resources returns what the cluster gets for the program.
+func (p *Program) Resources() ([]client.Description, error) { return p.watcher.project.resources(nil) }
 
 // Watched returns the program's watched files, and the data files among them.
 func (p *Program) Watched() (all, data []string) {

@@ -185,3 +185,17 @@ func TestOwnWritesStopRestartingTheProgram(t *testing.T) {
 		}
 	}
 }
+
+// The relay holds back and records single turns, so the cluster must send it no batch.
+func TestTheClusterLearnsNothingOfBatches(t *testing.T) {
+	settings := strings.Replace(template, "}", ", turns: true, handles: [batches, tasks]}", 1) + groupWith("web", "")
+	programs, _ := openFolder(t, map[string]string{"paceline.yaml": settings})
+
+	resources, err := programs.Find("web").Resources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if fields := string(resources[0].Fields); !strings.Contains(fields, `"handles":["tasks"]`) {
+		t.Errorf("the template is %s", fields)
+	}
+}
