@@ -17,18 +17,18 @@ PORT = int(os.environ.get("PORT", "8080"))
 WORKERS = ThreadPoolExecutor(max_workers=1000)
 
 
-def run(turn: bytes) -> bytes | None:
-    """Return the reply to a turn, or None if the handler has failed."""
+def run(turn: bytes) -> bytes:
+    """Return the reply to a turn, which is empty if the handler has failed."""
     try:
         return json.dumps(handle(json.loads(turn)), allow_nan=False).encode()
     except Exception:
         traceback.print_exc()
-        return None
+        return b""
 
 
 def run_line(line: bytes) -> bytes:
     """Return the response to a line of a batch. Both begin with the turn's label."""
-    label, turn = line.split(b" ", 1)
+    label, _, turn = line.partition(b" ")
     return b"%s %s\n" % (label, run(turn) or b"failed")
 
 
@@ -45,7 +45,7 @@ class Turns(BaseHTTPRequestHandler):
             self.respond(403)
             return
 
-        body = self.rfile.read(int(self.headers["Content-Length"]))
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if self.headers["Content-Type"] == "text/x-paceline-batch":
             self.respond_to_batch(body.splitlines())
         elif reply := run(body):
