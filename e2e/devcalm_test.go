@@ -106,8 +106,8 @@ shows 'paceline deploy ./shop && paceline deploy ./billing'
 shows 'billing | dev: billing at http://billing.localhost:7780'
 shows 'billing | dev: note: no value is set for STRIPE_KEY'
 has "$(add anna tea)" '"shop" 200'
-shows 'messages to group billing wait until it has handles: [groups] in its template, and senders: [shop]'
-sed -i 's/^turns: true/&\nhandles: [groups]/; s/^    durable: true/&\n    senders: [shop]/' billing/paceline.yaml
+shows "messages to group billing wait until it has groups in its template's list handles, and senders: [shop]"
+sed -i 's/^handles: \[/&groups, /; s/^    durable: true/&\n    senders: [shop]/' billing/paceline.yaml
 shows "billing | KeyError: 'STRIPE_KEY'"
 echo STRIPE_KEY=sk_1 > billing/.env
 shows 'set key = "sk_1"'

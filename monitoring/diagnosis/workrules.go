@@ -65,7 +65,7 @@ func workFailing(d *diagnosis, g *groupWork) {
 	for _, kind := range g.kinds {
 		w := SumWork(g.reports, g.Name, kind.name)
 		if w.Unhandled > 0 {
-			d.report(g.Name, time.Time{}, "deploy a version with `handles: ["+kind.handles+"]`; "+hint,
+			d.report(g.Name, time.Time{}, "deploy a version with "+kind.handles+" in its template's list `handles`; "+hint,
 				"group %s has %s waiting, because its version does not handle %s", g.Name, format.Count(w.Unhandled, kind.noun), kind.handles)
 		}
 		if w.isCommonFailure() {

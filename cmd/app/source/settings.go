@@ -121,7 +121,7 @@ func (p *project) missingToReceive(sender string) string {
 	}
 
 	if !slices.Contains(p.template.Handles, fsm.HandlesGroups) {
-		missing = append(missing, "handles: ["+fsm.HandlesGroups+"] in its template")
+		missing = append(missing, fsm.HandlesGroups+" in its template's list handles")
 	}
 	if !slices.Contains(senders, sender) {
 		missing = append(missing, "senders: ["+sender+"] under routeByShard")

@@ -32,7 +32,7 @@ func Fields(cmd *cobra.Command) *spec.Fields {
 	f.Text(cmd, "registry-secret", "registrySecret", "secret that holds the login for the image's registry, as USER:PASSWORD; '' removes it")
 	f.Text(cmd, "instance-type", "instanceType", "machine type, for the webhook driver")
 	f.Bool(cmd, "turns", "turns", "post each request to the program with the state of its --shard-key, and commit the reply exactly once; a deploy also sets --durable")
-	cmd.Flags().StringArray("handles", nil, "with --turns, further turns that the program knows: tasks, listeners, questions, or groups for other groups' messages (repeatable; replaces the current list), or none")
+	cmd.Flags().StringArray("handles", nil, "with --turns, further turns that the program knows: tasks, listeners, questions, batches, or groups for other groups' messages (repeatable; replaces the current list), or none")
 	f.Tie(cmd, "handles", "handles", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "handles", "none") })
 	f.Text(cmd, "user-data", "userData", "user data passed to a machine at boot; other instances get it as $PACELINE_USER_DATA")
 	f.List(cmd, "security-group", "securityGroups", "container network or machine security group (repeatable)")
