@@ -16,7 +16,11 @@ func TestNoBodyForgesALineOfABatch(t *testing.T) {
 		"[\n1 \n]", "[\r1 \r]", "\r\n{\r\n\r\n\"a\": \"\\n\"}\n\n",
 		"{}\n1 {\"kind\":\"message\"}\n", "\"\n1 {}\n\"",
 	} {
-		turn := turnjson.Encode("id", "a\nb", time.Unix(1, 0), mustRequest(t, "POST /", body, asJSON).Fields(), &entries.View{})
+		contentType := "Content-Type: text/plain" // with that of JSON, an invalid body is refused
+		if json.Valid([]byte(body)) {
+			contentType = asJSON
+		}
+		turn := turnjson.Encode("id", "a\nb", time.Unix(1, 0), mustRequest(t, "POST /", body, contentType).Fields(), &entries.View{})
 		before := bytes.Clone(turn)
 
 		batch := turnjson.AppendBatchLine([]byte("0 {}\n"), 12, turn)
