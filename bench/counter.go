@@ -77,6 +77,12 @@ func openCounterService(args []string) (http.Handler, error) {
 	if len(args) == 1 && args[0] == storeTasks {
 		return serveTurns(replyWithTasks), nil
 	}
+	if len(args) == 1 && args[0] == storeIndexes {
+		return serveTurns(replyWithIndexes), nil
+	}
+	if len(args) == 2 && args[0] == peerPostgres {
+		return newPostgresService(args[1])
+	}
 	if len(args) == 1 && args[0] == storeLarge {
 		return serveTurns(replyWithLargeValue), nil
 	}

@@ -54,6 +54,7 @@ func durableSections() []durableSection {
 		{"messages", measureMessages},
 		{"checkout", measureCheckout},
 		{"listeners", measureListeners},
+		{indexSection, measureIndexes},
 		{"million", measureMillion},
 		{"disk", measureDisk},
 	}
@@ -136,7 +137,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
 	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader; the section listeners makes half as many trials")
-	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the section disk, and of the section million, which compares them with a tenth")
+	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the sections disk and million, and the entries of the section indexes; the last two compare them with a tenth")
 	f.DurationVar(&o.window, "dur", 1500*time.Millisecond, "how long each load of writes is measured")
 	f.DurationVar(&o.warm, "warm", 200*time.Millisecond, "how long it runs before that")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "where the stores keep their data; a real disk, or fsync costs nothing")
@@ -220,7 +221,7 @@ func (o *durableOptions) startStackOnKeys(ctx context.Context, name string) (*co
 
 // printStacks writes the table, with the ratios of Paceline's results to each peer's.
 func printStacks(w io.Writer, r *report) error {
-	peers := []string{peer, peerRedis, peerStrictRedis}
+	peers := []string{peer, peerRedis, peerStrictRedis, peerPostgres}
 	ratios := "to " + strings.Join(peers, "\tto ")
 
 	rows := slices.DeleteFunc(r.rows(), hasBaseline)

@@ -58,6 +58,8 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	c := newCounterCluster(ours, running)
 	store := storeKeyspace
 	switch {
+	case system.hasIndexes:
+		c.name, store = stackTurns, storeIndexes
 	case system.hasListeners:
 		c.name, store = stackTurns, storeListeners
 	case system.hasLargeValues:
@@ -111,6 +113,9 @@ func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
 	}
 	if store == stackTurns || store == storeLarge { // older releases refuse the field
 		template["turns"] = true
+	}
+	if store == storeIndexes {
+		template["turns"], template["handles"] = true, []string{"questions"}
 	}
 	if store == storeListeners {
 		template["turns"], template["handles"] = true, []string{"listeners"}

@@ -27,14 +27,20 @@ var releaseLoads = []counterLoad{
 	{clients: 8, keys: 100, prefix: bigPrefix},
 }
 
+// lastRelease returns the binary of the last release. In a clone without its history, it notes what is skipped, and returns "".
+func lastRelease(ctx context.Context, what string, r *report) (binary string, err error) {
+	binary, err = release.Latest().Binary(ctx)
+	if errors.Is(err, release.ErrNoHistory) {
+		r.notes = append(r.notes, what+" is skipped, because "+err.Error())
+		return "", nil
+	}
+	return binary, err
+}
+
 // compareWithRelease measures one Go program on the last release's nodes, and on today's with and without batches.
 func compareWithRelease(ctx context.Context, o *durableOptions, r *report) error {
-	old, err := release.Latest().Binary(ctx)
-	if errors.Is(err, release.ErrNoHistory) {
-		r.notes = append(r.notes, "the section release is skipped, because "+err.Error())
-		return nil
-	}
-	if err != nil {
+	old, err := lastRelease(ctx, "the section release", r)
+	if old == "" {
 		return err
 	}
 

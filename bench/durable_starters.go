@@ -13,7 +13,6 @@ import (
 
 	"github.com/pacelinehq/paceline/cmd/app/starter"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
-	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 const (
@@ -31,12 +30,8 @@ func namesOfStarters() (names []string) {
 
 // compareStarters measures the cart of each starter beside the last release's cart, which runs on that release's nodes.
 func compareStarters(ctx context.Context, o *durableOptions, r *report) error {
-	old, err := release.Latest().Binary(ctx)
-	if errors.Is(err, release.ErrNoHistory) {
-		r.notes = append(r.notes, "the starters are skipped, because "+err.Error())
-		return nil
-	}
-	if err != nil {
+	old, err := lastRelease(ctx, "the section starters", r)
+	if old == "" {
 		return err
 	}
 

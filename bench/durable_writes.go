@@ -137,22 +137,11 @@ func (s *stack) fill() error {
 	return spread(saturationConns, readKeys, func(client, i int) error { return s.add(client, counterKey(i)) })
 }
 
-// measure runs one pass. A client changes its proxy with each request, so a single one is no nearer to a hot key than many.
+// measure runs one pass of a comparison, and adds its rows.
 func (s *stack) measure(o *durableOptions, c comparison, rep int, r *report) error {
 	load := c.load
-	write := func(client, i int) error { return load.write(s, client+i) }
 	defer s.startNappers(load.nappers)()
-	closedLoop(load.clients, 0, o.warm, write)
-
-	var res *loadResult
-	profile := fmt.Sprintf("%s-%s-rep%d", s.name, strings.ReplaceAll(c.name, " ", "-"), rep+1)
-	used, err := s.cpuDuring(o.profiles, profile, func() error {
-		res = closedLoop(load.clients, 0, o.window, write)
-		if res.errs > 0 { // without a fault, they would distort the ratio
-			return fmt.Errorf("%d writes have failed, such as: %s", res.errs, res.text)
-		}
-		return nil
-	})
+	res, used, err := s.pass(o, c.name, rep, load.clients, func(client int) error { return load.write(s, client) })
 	if err != nil {
 		return err
 	}
@@ -167,6 +156,23 @@ func (s *stack) measure(o *durableOptions, c comparison, rep int, r *report) err
 	o.log("  %s %s: %.0f/s, p50 %.2f ms, p99 %.2f ms, CPU %.0f µs a write",
 		s.name, c.name, res.perSecond(), ms(res.quantile(0.5)), ms(res.quantile(0.99)), perRequest(used, res.ops))
 	return nil
+}
+
+// pass runs a closed loop, and returns its CPU time too. A client changes its proxy with each request, so a single one is no
+// nearer to a hot key than many.
+func (s *stack) pass(o *durableOptions, name string, rep, clients int, request func(client int) error) (res *loadResult, used time.Duration, err error) {
+	send := func(client, i int) error { return request(client + i) }
+	closedLoop(clients, 0, o.warm, send)
+
+	profile := fmt.Sprintf("%s-%s-rep%d", s.name, strings.ReplaceAll(name, " ", "-"), rep+1)
+	used, err = s.cpuDuring(o.profiles, profile, func() error {
+		res = closedLoop(clients, 0, o.window, send)
+		if res.errs > 0 { // without a fault, they would distort the ratio
+			return fmt.Errorf("%d requests have failed, such as: %s", res.errs, res.text)
+		}
+		return nil
+	})
+	return res, used, err
 }
 
 // cpuDuring returns the CPU time of all processes while do runs. It saves the profiles of the nodes that serve them.

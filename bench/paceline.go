@@ -41,6 +41,8 @@ type paceline struct {
 	hasListeners bool
 	// hasLargeValues runs the counter with turns whose keys also have a large value.
 	hasLargeValues bool
+	// hasIndexes runs the service with turns that also has indexes and questions.
+	hasIndexes bool
 	// limits has each node's cgroup; nil for none.
 	limits []*harness.MemoryLimit
 	// certs makes each node's proxy end TLS; nil for plain HTTP.
