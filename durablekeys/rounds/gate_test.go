@@ -1,4 +1,4 @@
-package rounds
+package rounds_test
 
 import (
 	"slices"
@@ -6,13 +6,23 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pacelinehq/paceline/durablekeys/rounds"
+)
+
+// These were chosen by measurement, so the tests pin them.
+const (
+	few                          = 3
+	patiencePerTurn, maxPatience = 4 * time.Millisecond, 40 * time.Millisecond
+	quickReply, slowReply        = time.Millisecond, 40 * time.Millisecond
+	quickMemory, maxSlowness     = 1024, 256
 )
 
 // story has a gate whose turns are numbered in the order of their arrival.
 type story struct {
-	Gate[int]
+	rounds.Gate[int]
 	t      *testing.T
-	joined []*Round[int]
+	joined []*rounds.Round[int]
 
 	begunMu sync.Mutex
 	begun   [][]int
