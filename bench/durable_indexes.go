@@ -13,77 +13,68 @@ import (
 	"strconv"
 )
 
-const indexSection = "indexes"
+const (
+	indexSection = "indexes"
+	// indexKeys is how many keys of each kind the loads use.
+	indexKeys = 2000
+)
 
 // indexedStack is a stack with the entries of orders.
 type indexedStack struct {
 	*stack
-	// keys is how many keys of each kind the loads write.
-	entries, keys int
+	entries int
 	// debug has the addresses at which its nodes serve profiles.
 	debug []string
 }
 
-// indexBench has the stacks of the section indexes. postgres and release are nil if they are skipped.
+// indexBench has the stacks of the section indexes that run throughout. postgres is nil if it is skipped. Idle nodes take CPU
+// time too, so any other cluster runs only for its own comparison.
 type indexBench struct {
-	o                               *durableOptions
-	r                               *report
-	large, small, postgres, release *indexedStack
+	o               *durableOptions
+	r               *report
+	large, postgres *indexedStack
 }
 
 // measureIndexes compares turns that read pages, declare entries or ask questions with plain ones, with a cluster that has a
 // tenth of the entries, and with PostgreSQL. It compares plain turns with those of the last release.
-func measureIndexes(ctx context.Context, o *durableOptions, r *report) error {
+func measureIndexes(ctx context.Context, o *durableOptions, r *report) (err error) {
 	b := &indexBench{o: o, r: r}
-	defer b.close()
+	if b.large, err = b.startIndexed(ctx, o.keys); err != nil {
+		return err
+	}
+	defer b.large.close()
 
-	for _, step := range []func(context.Context) error{b.start, b.comparePages, b.measureMemory, b.compareWrites} {
+	if b.postgres, err = b.startPostgres(ctx); err != nil {
+		return err
+	}
+	if b.postgres != nil {
+		defer b.postgres.close()
+	}
+
+	for _, step := range []func(context.Context) error{b.compareSizes, b.compareWrites, b.comparePlainTurns} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-
-	var stacks []*stack
-	for _, s := range b.running() {
-		stacks = append(stacks, s.stack)
-	}
-	return verifyStacks(stacks)
+	return nil
 }
 
-func (b *indexBench) running() []*indexedStack {
-	all := []*indexedStack{b.large, b.small, b.postgres, b.release}
-	return slices.DeleteFunc(all, func(s *indexedStack) bool { return s == nil })
-}
-
-func (b *indexBench) close() {
-	for _, s := range b.running() {
-		s.close()
-	}
-}
-
-func (b *indexBench) start(ctx context.Context) (err error) {
-	if b.large, err = b.startIndexed(ctx, b.o.keys); err != nil {
-		return err
-	}
-	if b.small, err = b.startIndexed(ctx, b.o.keys/10); err != nil {
-		return err
-	}
-
+// startPostgres returns nil if PostgreSQL is not installed.
+func (b *indexBench) startPostgres(ctx context.Context) (_ *indexedStack, err error) {
 	programs := findPostgres()
 	if programs == "" {
 		b.r.notes = append(b.r.notes, "PostgreSQL is skipped, because initdb is missing; on Debian: apt-get install postgresql")
-		return nil
+		return nil, nil
 	}
 	if b.r.env.Systems[peerPostgres], err = versionOf(filepath.Join(programs, "postgres"), "--version"); err != nil {
-		return err
+		return nil, err
 	}
 
 	s, err := startPostgresStack(ctx, b.o, programs, b.large.entries)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	b.postgres = &indexedStack{stack: s, entries: b.large.entries, keys: b.large.keys}
-	return nil
+	return &indexedStack{stack: s, entries: b.large.entries}, nil
 }
 
 // startIndexed starts a cluster, and fills it with whole orders that have about so many entries.
@@ -95,7 +86,7 @@ func (b *indexBench) startIndexed(ctx context.Context, entries int) (*indexedSta
 		return nil, err
 	}
 
-	s := &indexedStack{stack: &c.stack, entries: entries / entriesOfOrder * entriesOfOrder, keys: min(readKeys, b.o.keys/entriesOfOrder)}
+	s := &indexedStack{stack: &c.stack, entries: entries / entriesOfOrder * entriesOfOrder}
 	for _, p := range c.procs {
 		s.debug = append(s.debug, p.debug)
 		if b.o.profiles == "" { // only the size of the heap is wanted
@@ -129,7 +120,7 @@ func (s *indexedStack) storeOrders(ctx context.Context) error {
 
 // page reads a page through a random key.
 func (s *indexedStack) page(client int, query string, user int) ([]byte, error) {
-	target := "/counters/" + counterKey(rand.N(s.keys)) + "?" + query + userName(user)
+	target := "/counters/" + counterKey(rand.N(indexKeys)) + "?" + query + userName(user)
 	page, err := s.fronts[client%len(s.fronts)].send(http.MethodGet, target, "", writeDeadline)
 	if count := bytes.Count(page, []byte(`"key"`)); err == nil && count != pageEntries {
 		return nil, fmt.Errorf("a page has %d entries", count)
@@ -139,6 +130,10 @@ func (s *indexedStack) page(client int, query string, user int) ([]byte, error) 
 
 // checkPages fails unless both kinds of page have the first user's newest entries.
 func (s *indexedStack) checkPages() error {
+	if s == nil {
+		return nil
+	}
+
 	var want []listedEntry
 	for k := range pageEntries {
 		key, user, created := orderEntry((entriesOfOrder-1-k)*(s.entries/entriesOfOrder), s.entries)
@@ -183,34 +178,38 @@ func (s *indexedStack) writes(what, prefix string, clients int) *indexLoad {
 		return nil
 	}
 	return &indexLoad{s, fmt.Sprintf("%s c=%d", what, clients), clients, func(client int) error {
-		return s.add(client, prefix+strconv.Itoa(rand.N(s.keys)))
+		return s.add(client, prefix+strconv.Itoa(rand.N(indexKeys)))
 	}}
 }
 
 func (l *indexLoad) p50() key { return key{indexSection, l.name + " p50", "ms", median} }
 func (l *indexLoad) cpu() key { return key{indexSection, l.name + " CPU", "µs", median} }
 
-func (b *indexBench) comparePages(ctx context.Context) error {
-	for _, s := range b.running() {
-		if err := s.checkPages(); err != nil {
-			return err
-		}
+// compareSizes measures pages and memory, beside a cluster with a tenth of the entries.
+func (b *indexBench) compareSizes(ctx context.Context) error {
+	tenth, err := b.startIndexed(ctx, b.o.keys/10)
+	if err != nil {
+		return err
 	}
+	defer tenth.close()
 
+	if err := errors.Join(b.large.checkPages(), tenth.checkPages(), b.postgres.checkPages()); err != nil {
+		return err
+	}
 	for _, kind := range []struct{ what, query string }{{"a page of one user", userPageQuery}, {"a page of all users", widePageQuery}} {
-		large, small := b.large.pages(kind.what, kind.query), b.small.pages(kind.what, kind.query)
+		large, small := b.large.pages(kind.what, kind.query), tenth.pages(kind.what, kind.query)
 		if err := b.alternate(ctx, large, small, b.postgres.pages(kind.what, kind.query)); err != nil {
 			return err
 		}
 		b.addRatio(kind.what+" p50, to that with a tenth of the entries", large.p50(), small.p50())
 	}
-	return nil
+	return b.measureMemory(ctx, tenth)
 }
 
 // measureMemory compares the two clusters before any other key is written, so what does not grow with the entries cancels out.
-func (b *indexBench) measureMemory(ctx context.Context) error {
+func (b *indexBench) measureMemory(ctx context.Context, tenth *indexedStack) error {
 	var heap, rss float64
-	for sign, s := range map[float64]*indexedStack{1: b.large, -1: b.small} {
+	for sign, s := range map[float64]*indexedStack{1: b.large, -1: tenth} {
 		for n, p := range s.procs {
 			resident, rssErr := p.rssMiB()
 			live, heapErr := (&keyNode{debug: s.debug[n]}).liveHeap(ctx)
@@ -222,19 +221,15 @@ func (b *indexBench) measureMemory(ctx context.Context) error {
 		}
 	}
 
-	copies := float64(nodes * (b.large.entries - b.small.entries))
+	copies := float64(nodes * (b.large.entries - tenth.entries))
 	b.r.add(stackTurns, key{indexSection, fmt.Sprintf("a node's live heap for an entry of %d bytes", entryBytes), "bytes", median}, heap/copies)
 	b.r.add(stackTurns, key{indexSection, "a node's RSS for such an entry", "bytes", median}, rss/copies)
 	return nil
 }
 
 func (b *indexBench) compareWrites(ctx context.Context) error {
-	if err := b.startRelease(ctx); err != nil {
-		return err
-	}
 	err := errors.Join(
-		b.large.writeEach(ctx, "c"), b.large.writeEach(ctx, bookingPrefix), b.large.writeEach(ctx, askerPrefix),
-		b.postgres.writeEach(ctx, bookingPrefix), b.release.writeEach(ctx, "c"))
+		b.large.writeEach(ctx, "c"), b.large.writeEach(ctx, bookingPrefix), b.large.writeEach(ctx, askerPrefix), b.postgres.writeEach(ctx, bookingPrefix))
 	if err != nil {
 		return err
 	}
@@ -243,19 +238,22 @@ func (b *indexBench) compareWrites(ctx context.Context) error {
 		plain := b.large.writes("a plain turn", "c", clients)
 		booking := b.large.writes("two entries", bookingPrefix, clients)
 		asker := b.large.writes("one question", askerPrefix, clients)
-		err := b.alternate(ctx, b.release.writes("a plain turn", "c", clients), plain, booking, asker, b.postgres.writes("two entries", bookingPrefix, clients))
-		if err != nil {
+		if err := b.alternate(ctx, plain, booking, asker, b.postgres.writes("two entries", bookingPrefix, clients)); err != nil {
 			return err
 		}
 
 		b.addRatio(booking.name+" CPU, to a plain turn", booking.cpu(), plain.cpu())
 		b.addRatio(asker.name+" p50, to a plain turn", asker.p50(), plain.p50())
 	}
-	return nil
+
+	if b.postgres == nil {
+		return b.large.verify()
+	}
+	return verifyStacks([]*stack{b.large.stack, b.postgres.stack})
 }
 
-// startRelease starts the plain counter on the last release, unless this clone lacks its history.
-func (b *indexBench) startRelease(ctx context.Context) error {
+// comparePlainTurns measures turns that use neither entries nor questions, beside an empty cluster of the last release.
+func (b *indexBench) comparePlainTurns(ctx context.Context) error {
 	binary, err := lastRelease(ctx, "the comparison of plain turns", b.r)
 	if binary == "" {
 		return err
@@ -265,9 +263,19 @@ func (b *indexBench) startRelease(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer c.close()
+
 	c.name = baseline
-	b.release = &indexedStack{stack: &c.stack, keys: b.large.keys}
-	return nil
+	old := &indexedStack{stack: &c.stack}
+	if err := old.writeEach(ctx, "c"); err != nil {
+		return err
+	}
+
+	const what = "a turn that uses neither"
+	if err := b.alternate(ctx, old.writes(what, "c", saturationConns), b.large.writes(what, "c", saturationConns)); err != nil {
+		return err
+	}
+	return old.verify()
 }
 
 // writeEach writes each key with a prefix once, so that the passes only change keys.
@@ -275,7 +283,7 @@ func (s *indexedStack) writeEach(ctx context.Context, prefix string) error {
 	if s == nil {
 		return nil
 	}
-	return spread(saturationConns, s.keys, func(client, n int) error {
+	return spread(saturationConns, indexKeys, func(client, n int) error {
 		return errors.Join(ctx.Err(), s.add(client, prefix+strconv.Itoa(n)))
 	})
 }
