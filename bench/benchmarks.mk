@@ -23,7 +23,7 @@ bench-keys: build ## Compare the key-value store with a three-node etcd, and the
 	bin/paceline-bench redis -paceline bin/paceline
 	bin/paceline-bench core -paceline bin/paceline -systems keys,etcd -run writes,reads -clients 1,64 -out bench/results/keys.json $(ARGS)
 
-bench-durable: build ## Compare a service on durable keys with HAProxy and etcd or Redis, and the starters with the last release's; measure failovers, messages, tasks, listeners and alarms (Linux); ARGS="-run writes,machine" selects parts
+bench-durable: build ## Compare a service on durable keys with HAProxy and etcd or Redis, and the starters with the last release's; measure failovers, messages, tasks, listeners, indexes and alarms (Linux); ARGS="-run writes,machine" selects parts
 	$(BUILD_BENCH)
 	$(BUILD_ETCD)
 	bin/paceline-bench durable -paceline bin/paceline $(ARGS)
