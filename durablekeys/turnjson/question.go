@@ -24,14 +24,13 @@ type Questions struct {
 	List []durablekeys.Question
 	// isList says that the program has written a list, and so gets one.
 	isList bool
+	// mayBeZero says that the read sets nothing. Beside other fields of a reply, it is a typed language's zero value.
+	mayBeZero bool
 }
 
-// hasQuestions reports whether a read, whose JSON is text, asks other keys. A typed language writes the zero values of all
-// members, so an empty key counts only if it stands alone.
-func hasQuestions(o object, text []byte) bool {
-	only := onlyMember(text)
-	hasOnlyKey := only != nil && hasMember(text, "key")
-	return hasOnlyKey || o.isSet("questions") || slices.ContainsFunc(questionMembers, o.isSet)
+// hasQuestions reports whether a read sets a member that asks other keys.
+func hasQuestions(o object) bool {
+	return o.isSet("questions") || slices.ContainsFunc(questionMembers, o.isSet)
 }
 
 func hasMember(text []byte, name string) bool {
@@ -43,26 +42,41 @@ func hasMember(text []byte, name string) bool {
 	return false
 }
 
-// asksNobody reports whether a read sets nothing, and its only empty list is questions. The program has computed that list,
-// and expects another run. A zero value would have other empty lists, or none.
-func asksNobody(o object, text []byte) (hasEmptyList bool) {
-	for quoted, value := range valuejson.Members(text) {
-		if !valuejson.IsEmptyArray(value) {
-			continue
-		}
-		if !strings.EqualFold(valuejson.Unquote(quoted), "questions") {
-			return false
-		}
-		hasEmptyList = true
+// emptyQuestions returns those of a read that names members of questions but sets nothing, and nil for any other read.
+// A client without a cookie can cause one. If it ended the turn, that client would get a 200, or a listener.
+func emptyQuestions(o object, text []byte) *Questions {
+	if slices.ContainsFunc(readMembers, o.isSet) {
+		return nil
 	}
-	return hasEmptyList && !slices.ContainsFunc(readMembers, o.isSet)
+
+	var namesOne, namesList bool
+	for quoted, value := range valuejson.Members(text) {
+		name := valuejson.Unquote(quoted)
+		isList := strings.EqualFold(name, "questions")
+		if isList && valuejson.IsEmptyArray(value) {
+			return &Questions{isList: true, mayBeZero: true}
+		}
+		namesList = namesList || isList
+		namesOne = namesOne || slices.ContainsFunc(questionMembers, func(member string) bool { return strings.EqualFold(member, name) })
+	}
+
+	switch {
+	case namesOne:
+		return &Questions{List: []durablekeys.Question{{}}, mayBeZero: true}
+	case namesList:
+		return &Questions{isList: true, mayBeZero: true}
+	}
+	return nil
 }
 
 // isSet reports whether a member has more than the zero value of a typed language.
-func (o object) isSet(name string) bool { return !isZero(o[name]) && string(o[name]) != "{}" }
+func (o object) isSet(name string) bool { return !isBlank(o[name]) }
 
-// parseQuestions reads one question, or a list of them.
-func parseQuestions(o object) (*Questions, error) {
+// isBlank is [isZero] for a value that may also be an object.
+func isBlank(value []byte) bool { return isZero(value) || string(value) == "{}" }
+
+// parseQuestions reads one question, or a list of them. text is the JSON of o.
+func parseQuestions(o object, text []byte) (*Questions, error) {
 	isList, allowed := o.isSet("questions"), questionMembers
 	if isList {
 		allowed = []string{"questions"}
@@ -80,7 +94,7 @@ func parseQuestions(o object) (*Questions, error) {
 		list, err := parseQuestionList(o["questions"])
 		return &Questions{List: list, isList: true}, err
 	}
-	q, err := parseQuestion(o)
+	q, err := parseQuestion(o, text)
 	if err != nil {
 		return nil, fmt.Errorf("in read, %w", err)
 	}
@@ -97,7 +111,7 @@ func parseQuestionList(text []byte) (list []durablekeys.Question, err error) {
 		var q durablekeys.Question
 		o, err := parseObject("the question", item, questionMembers)
 		if err == nil {
-			q, err = parseQuestion(o)
+			q, err = parseQuestion(o, item)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("in question %d, %w", len(list)+1, err)
@@ -113,16 +127,21 @@ func parseQuestionList(text []byte) (list []durablekeys.Question, err error) {
 }
 
 // parseQuestion reads a question, which is addressed and limited as a message is. A client may have chosen its key, and must
-// not be able to make the reply invalid. So a text that no key can have gives a question without a key.
-func parseQuestion(o object) (durablekeys.Question, error) {
-	if text := o["key"]; text != nil && text[0] == '"' {
-		if len(valuejson.Unquote(text)) > durablekeys.MaxKey || durablekeys.HasUnpairedSurrogate(text) {
-			return durablekeys.Question{}, nil
-		}
-	}
-
+// not be able to make the reply invalid. So a key that cannot exist gives a question without a key. text is the JSON of o.
+func parseQuestion(o object, text []byte) (durablekeys.Question, error) {
 	m, err := parseAddressed(o, "key")
+	if err != nil && o != nil && hasImpossibleKey(o, text) {
+		return durablekeys.Question{}, nil
+	}
 	return durablekeys.Question{Group: m.Group, Key: m.To, JSON: m.JSON}, err
+}
+
+// hasImpossibleKey reports whether a question's key is null, or a string that no key can be.
+func hasImpossibleKey(o object, text []byte) bool {
+	isNamed := hasMember(text, "key") || hasMember(text, "keyBase64")
+	isText := func(name string) bool { return o[name] == nil || o[name][0] == '"' }
+	_, err := receiverOf(o, "key")
+	return err != nil && isNamed && isText("key") && isText("keyBase64")
 }
 
 // Result returns the item of a turn's reads, given the result of [Reply.Answer] for each question.
@@ -145,10 +164,17 @@ func (r *Reply) FitQuestion(v *entries.View) error {
 		return errors.New("it changes its key or starts work, but the reply to a question may only have status and body, or a read; send a message to change a key")
 	case r.body.IsBinary:
 		return errors.New("it has base64, but an answer is JSON; reply with body")
-	case r.Read == nil && !r.hasStatus && len(r.body.Data) == 0: // what a handler replies to the kinds that it does not know
+	case r.Read == nil && !r.hasStatus && !r.hasAnswerBody(): // what a handler replies to the kinds that it does not know
 		return errors.New("the reply to a question needs a status or a body")
 	}
 	return nil
+}
+
+// hasAnswerBody reports whether the reply has a body that is more than a typed language's zero value. Such a language
+// writes its other members too, so an empty body counts only if it stands alone.
+func (r *Reply) hasAnswerBody() bool {
+	isZeroValue := r.bodyType == jsonType && isBlank(r.body.Data) && onlyMember(r.text) == nil
+	return len(r.body.Data) > 0 && !isZeroValue
 }
 
 // Answer returns the reply to a question as its asker gets it. A text becomes a string, and headers are left out.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 )
@@ -40,15 +41,14 @@ func TestReadsWithQuestions(t *testing.T) {
 		`{"read": {"questions": []}}`:                                         `{"answers":[]}`,
 		`{"status": 0, "read": {` + zero + `, "Key": "", "Questions": [ ]}}`:  `{"answers":[]}`,
 		`{"status": 201, "read": {` + zero + `, "Key": "", "Questions": []}}`: "no read",
-		`{"result": 1, "read": {"questions": []}}`:                            "no read",
-		`{"read": {` + zero + `, "Key": "", "Questions": null}}`:              "no read",
-		`{"read": {"names": [], "questions": [], "body": []}}`:                "no read",
+		`{"read": {"questions": null}}`: `{"answers":[]}`,
+		`{"read": {"names": [], "questions": [], "body": []}}`: `{"answers":[]}`,
+		`{"status": 401, "read": {"key": "", "body": null}}`: "no read",
+		`{"read": {"names": null, "prefix": ""}}`: "no read",
 		`{"read": {"names": ["a"], "questions": [], "key": "", "body": {}}}`:  "another read",
 
-		`{"read": {"key": ""}}`:                                  "key must be a key",
-		`{"read": {"key": null}}`:                                "key must be a key",
 		`{"read": {"key": 17}}`:                                  "key must be a string",
-		`{"read": {"group": "g", "key": ""}}`:                    "key must be a key",
+		`{"read": {"questions": [{"body": 1}]}}`: "key must be a key",
 		`{"read": {"body": {"session": "s"}}}`:                   "key must be a key",
 		`{"read": {"key": "a", "group": "A B"}}`:                 "name of a group",
 		`{"read": {"key": "a", "names": ["n"]}}`:                 "names beside a question",
@@ -66,7 +66,51 @@ func TestReadsWithQuestions(t *testing.T) {
 	}
 }
 
+// A client may choose the key, as by its cookie. That must neither end the turn with 200, nor count against the version.
+func TestAKeyThatCannotExistIsAskedOfNobody(t *testing.T) {
+	for _, read := range []string{
+		`{"key": ""}`, `{"key": null}`, `{"key": "", "body": null}`, `{"key": null, "body": ""}`, `{"body": null}`, `{"body": ""}`,
+		`{"Names": null, "Prefix": "", "Index": "", "Key": "", "Body": {}, "Questions": null}`,
+		`{"group": "g", "key": ""}`, `{"group": "g", "key": null, "body": {"session": null}}`, `{"questions": [{"key": ""}]}`,
+		`{"keyBase64": "?"}`, `{"keyBase64": "` + strings.Repeat("a", 2*durablekeys.MaxKey) + `"}`,
+	} {
+		for _, text := range []string{`{"read": ` + read + `}`, `{"status": 0, "body": null, "read": ` + read + `}`} {
+			if got := questionsOf(text); !strings.Contains(got, `/"" `) {
+				t.Errorf("%.100s: got %s", text, got)
+			}
+		}
+	}
+}
+
+func TestAZeroReadWithoutEndNamesItsRemedy(t *testing.T) {
+	r, err := parse(`{"status": 0, "read": {"key": "", "body": null}}`)
+	if err == nil {
+		err = r.Fit(&entries.View{Pages: make([]durablekeys.Details, durablekeys.MaxReads)}, false)
+	}
+	if err == nil || !strings.Contains(err.Error(), "leave read out or set status") {
+		t.Error(err)
+	}
+}
+
+func TestAZeroValueIsNoAnswer(t *testing.T) {
+	for text, isAnswer := range map[string]bool{
+		`{"status": 0, "body": ""}`: false, `{"status": null, "body": []}`: false, `{"values": null, "body": {}}`: false, `{"body": false, "text": ""}`: false,
+		`{"status": 200, "body": ""}`: true, `{"status": 0, "body": 1}`: true, `{"status": 0, "text": "0"}`: true, `{"body": []}`: true, `{"body": 0}`: true,
+	} {
+		r, err := parse(text)
+		if err == nil {
+			err = r.FitQuestion(&entries.View{})
+		}
+		if (err == nil) != isAnswer {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 func TestATaskCannotAsk(t *testing.T) {
+	if r, err := turnjson.ParseTaskReply([]byte(`{"result": 0, "read": {"key": "", "questions": []}}`), time.Time{}); err != nil || r.Read != nil {
+		t.Errorf("a zero value has given %+v, %v", r, err)
+	}
 	if _, err := turnjson.ParseTaskReply([]byte(`{"read": {"key": "a"}}`), time.Time{}); err == nil || !strings.Contains(err.Error(), "a task cannot read") {
 		t.Error(err)
 	}

@@ -35,11 +35,11 @@ func (r *Reply) readRead(reply object, text []byte) error {
 	}
 
 	var read Read
-	switch {
-	case hasQuestions(o, reply["read"]):
-		read.Questions, err = parseQuestions(o)
-	case asksNobody(o, reply["read"]):
-		read.Questions = &Questions{isList: true}
+	switch empty := emptyQuestions(o, reply["read"]); {
+	case empty != nil:
+		read.Questions = empty
+	case hasQuestions(o):
+		read.Questions, err = parseQuestions(o, reply["read"])
 	case isIndexRead(o, text):
 		read.Index, err = parseIndexRead(o)
 	default:
@@ -51,8 +51,8 @@ func (r *Reply) readRead(reply object, text []byte) error {
 	return err
 }
 
-// mayBeZero reports whether a read is only an empty list of questions, which beside other fields is a zero value.
-func (r *Read) mayBeZero() bool { return r.Questions != nil && len(r.Questions.List) == 0 }
+// mayBeZero reports whether a read is a zero value if the reply has other fields. r may be nil.
+func (r *Read) mayBeZero() bool { return r != nil && r.Questions != nil && r.Questions.mayBeZero }
 
 // noName is a prefix that selects nothing, because names are UTF-8.
 const noName = "\xff"

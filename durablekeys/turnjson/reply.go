@@ -39,6 +39,8 @@ type Reply struct {
 	bodyType string
 	// hasStatus says that Status is not the default.
 	hasStatus bool
+	// text is the whole reply.
+	text []byte
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
@@ -135,7 +137,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 		return nil, err
 	}
 
-	r := &Reply{}
+	r := &Reply{text: text}
 	if err := cmp.Or(r.readValues(o), r.readIndex(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readRead(o, text)); err != nil {
 		return nil, err
 	}
@@ -148,8 +150,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	hasOthers := hasResponse || !r.IsEmpty()
-	endsTask := !isZero(r.Result) || r.Error != ""
-	if r.Read != nil && r.Read.mayBeZero() && (hasOthers || endsTask) {
+	if hasOthers && r.Read.mayBeZero() {
 		r.Read = nil
 	}
 	if r.Read != nil && hasOthers {

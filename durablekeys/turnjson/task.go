@@ -170,6 +170,9 @@ func ParseTaskReply(text []byte, now time.Time) (*Reply, error) {
 	if isZero(r.Attachment) {
 		r.Attachment = nil
 	}
+	if r.Read.mayBeZero() {
+		r.Read = nil
+	}
 	if err := r.readRetry(now); err != nil {
 		return nil, err
 	}
