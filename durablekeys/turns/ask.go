@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,6 +73,23 @@ func (t *turn) fitQuestions(reply *turnjson.Reply, view *entries.View, budget in
 	return nil
 }
 
+// statusOfRead returns the status by which a run that replies with a read is judged. A question that no version of the asked
+// group will accept counts as a failure, or a rollout would complete while all clients get 503.
+func (t *turn) statusOfRead(read *turnjson.Read) int {
+	if read.Questions == nil {
+		return durablekeys.StatusReads
+	}
+
+	st := t.cfg.Cluster.State()
+	for _, asked := range read.Questions.List {
+		q := question{group: cmp.Or(asked.Group, t.group), key: asked.Key, fromGroup: t.group}
+		if q.key != "" && q.isHopeless(st) {
+			return http.StatusServiceUnavailable
+		}
+	}
+	return durablekeys.StatusReads
+}
+
 // timeLeft returns for how long the turn may still wait for answers. All its reads share the timeout of one run.
 func (t *turn) timeLeft() (time.Duration, error) {
 	st := t.cfg.Cluster.State()
@@ -104,7 +122,7 @@ func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error
 
 	timed, stop := context.WithTimeoutCause(ctx, timeout, errLate)
 	defer stop()
-	r := &round{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count)}
+	r := &fanOut{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count)}
 	failed, err := r.run(timed)
 	t.execution.questions += int(r.caused.Load())
 	if err == nil {
@@ -132,8 +150,8 @@ func (t *turn) noteAsked(list []durablekeys.Question) {
 	}
 }
 
-// round has the questions of one read while they are asked.
-type round struct {
+// fanOut has the questions of one read while they are asked.
+type fanOut struct {
 	asker *turn
 	list  []durablekeys.Question
 	// share is the budget of each question's turn.
@@ -144,7 +162,7 @@ type round struct {
 }
 
 // run asks all questions. It returns the first error, which ends the others, and the position of its question.
-func (r *round) run(ctx context.Context) (failed int, failure error) {
+func (r *fanOut) run(ctx context.Context) (failed int, failure error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -166,7 +184,7 @@ func (r *round) run(ctx context.Context) (failed int, failure error) {
 }
 
 // askUntilDone asks one question after another, until none is left or one has failed. It returns the position of that one.
-func (r *round) askUntilDone(ctx context.Context) (failed int, err error) {
+func (r *fanOut) askUntilDone(ctx context.Context) (failed int, err error) {
 	t := r.asker
 	for n := r.next.Add(1) - 1; n < int64(len(r.list)); n = r.next.Add(1) - 1 {
 		asked := &r.list[n]

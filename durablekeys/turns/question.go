@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -55,11 +56,22 @@ func (t *turn) askersEnd(ctx context.Context) error {
 
 func (q *question) isForeign() bool { return q.fromGroup != q.group }
 
+func (q *question) isAdmitted(st *fsm.State) bool {
+	return !q.isForeign() || st.MaySend(q.fromGroup, q.group)
+}
+
+// isHopeless reports whether the question is refused, and still will be once the asked group's rollout has ended.
+func (q *question) isHopeless(st *fsm.State) bool {
+	_, handles := launchedVersion(st, q.group)
+	willBeAccepted := q.isAdmitted(st) && slices.Contains(handles, fsm.HandlesQuestions)
+	return !willBeAccepted && q.refusal(st) != nil
+}
+
 // refusal returns why the asked key does not get the question now, or nil. The proxy checks the version too, but it would
 // first wake a group without instances.
 func (q *question) refusal(st *fsm.State) error {
 	switch {
-	case q.isForeign() && !st.MaySend(q.fromGroup, q.group):
+	case !q.isAdmitted(st):
 		return q.errNotAllowed()
 	case !Handles(st, q.group, q.key, fsm.HandlesQuestions):
 		return errNoQuestions()

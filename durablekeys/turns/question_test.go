@@ -361,6 +361,45 @@ func TestAFailedQuestionIsNotHeldAgainstTheAsker(t *testing.T) {
 	})
 }
 
+// firstStatusOf returns the status by which the first run of a request that asks a question is judged.
+func (p *scripted) firstStatusOf(question string) string {
+	p.mu.Lock()
+	first := len(p.statuses)
+	p.mu.Unlock()
+	p.w.post("a", asking(question))
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return fmt.Sprint(p.statuses[first])
+}
+
+func TestAQuestionThatNoVersionAcceptsCountsAgainstTheAsker(t *testing.T) {
+	const neutral, failed = "102", "503"
+	withQuestions(t, func(_ *testing.T, w *world, p *scripted) {
+		w.want(p.firstStatusOf(toBilling), failed)
+		w.want(p.firstStatusOf(`{"group": "billing", "key": ""}`), neutral)
+		w.putBilling(handlesQuestions, "other")
+		pass(5 * time.Second)
+		w.want(p.firstStatusOf(questionList(toB, toBilling)), failed)
+		w.putBilling(handlesGroups, group)
+		w.want(p.firstStatusOf(toBilling), failed)
+		w.putBilling(handlesQuestions, group)
+		w.want(p.firstStatusOf(toBilling), neutral)
+	})
+
+	withWorld(t, func(_ *testing.T, w *world) {
+		p := &scripted{w: w}
+		w.useProgram(p)
+		w.want(p.firstStatusOf(toB), failed)
+
+		// During a rollout, the old owner refuses a question that the new version will accept.
+		w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "next", Driver: "process", Command: "/next", Turns: true, Handles: handlesQuestions}})
+		w.changeGroup(func(g *fsm.Group) { g.Template = "next" })
+		w.wantFailedScript(asking(toB), durablekeys.NoAnswer, "--handles questions")
+		w.want(p.firstStatusOf(toB), neutral)
+	})
+}
+
 func TestAFailedQuestionLeavesNoReceiptAndAReplayAsksNothing(t *testing.T) {
 	withQuestions(t, func(t *testing.T, w *world, p *scripted) {
 		p.failWith(func() error { return fsm.Errorf(fsm.Unavailable, "", "", "why") })
@@ -452,6 +491,7 @@ func TestAKeyThatCannotExistIsNotTheProgramsFault(t *testing.T) {
 	withQuestions(t, func(_ *testing.T, w *world, _ *scripted) {
 		list := questionList(questionTo(strings.Repeat("k", durablekeys.MaxKey+1), "1"), `{"key": "\ud800"}`)
 		w.want(w.post("a", asking(list)), `200 [{"answers":[{"status":400,"body":null},{"status":400,"body":null}]}]`)
+		w.want(w.post("a", asking(`{"key": "", "body": null}`)), `200 [{"status":400,"body":null}]`)
 	})
 }
 

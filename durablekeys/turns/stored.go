@@ -27,7 +27,11 @@ func versionAt(st *fsm.State, group, key string) (hasTurns bool, handles []strin
 	if owner, exists := st.Instances.Get(scheduler.NextOwner(st, group, shard)); exists {
 		return owner.Turns, strings.Fields(owner.Handles)
 	}
+	return launchedVersion(st, group)
+}
 
+// launchedVersion describes the version that a group launches.
+func launchedVersion(st *fsm.State, group string) (hasTurns bool, handles []string) {
 	if g, exists := st.Groups.Get(group); exists {
 		if t, err := st.TemplateAt(g.Template, g.Version); err == nil {
 			return t.Turns, t.Handles

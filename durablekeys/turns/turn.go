@@ -245,7 +245,7 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 			return http.StatusBadGateway, errBadReply(err)
 		}
 		if reply.Read != nil {
-			return durablekeys.StatusReads, nil
+			return t.statusOfRead(reply.Read), nil
 		}
 		t.resolveGroups(reply.Send)
 		return reply.Status, nil
