@@ -260,6 +260,55 @@ func TestIndexesAgainstAModel(t *testing.T) {
 	}
 }
 
+// A salvage may lose one write of a key, and keep the earlier and the later ones.
+func TestOrphansAreWhatADeletionWouldLeave(t *testing.T) {
+	short, long := manyEntries(0, 2), manyEntries(0, 100)
+	for name, c := range map[string]struct {
+		earlier, lost string
+		orphans       int
+	}{
+		"no change":                   {long, long, 0},
+		"a moved entry":               {short, manyEntries(1, 2), 1},
+		"all entries removed":         {short, "null", 2},
+		"a long list that has shrunk": {long, short, 98 + 1},
+		"a long list that is lost":    {short, long, 2},
+		"a long list that is older":   {long, manyEntries(50, 100), 0},
+	} {
+		s := newShard(t)
+		s.reply("other", `{"values": {"v": 1}, "index": {"a": %s}}`, long)
+		s.reply("k", `{"values": {"v": 1}, "index": {"a": %s}}`, c.earlier)
+		indexed := func() map[string]string {
+			stored := map[string]string{}
+			s.Scan(entries.FirstIndexEntry, entries.FirstIndexEntry, func(name, value string) bool {
+				stored[name] = value
+				return true
+			})
+			return stored
+		}
+
+		earlier := indexed()
+		s.reply("k", `{"index": {"a": %s}}`, c.lost)
+		for name := range indexed() {
+			s.Delete(name)
+		}
+		for name, value := range earlier {
+			s.Put(name, value)
+		}
+
+		search := entries.NewOrphans()
+		s.Scan("", "", func(name, value string) bool {
+			search.Add(name, value)
+			return true
+		})
+
+		s.mustRepair(durablekeys.Repair{Key: "k", Action: durablekeys.Erase})
+		s.mustRepair(durablekeys.Repair{Key: "other", Action: durablekeys.Erase})
+		if got, left := slices.Sorted(maps.Keys(search.Names())), slices.Sorted(maps.Keys(indexed())); len(got) != c.orphans || !slices.Equal(got, left) {
+			t.Errorf("%s: %d orphans were found and %d were left, want %d", name, len(got), len(left), c.orphans)
+		}
+	}
+}
+
 // countingShard counts lookups.
 type countingShard struct {
 	*shard

@@ -21,12 +21,15 @@ const (
 func (k *key) longListName() string { return indexKind + tagOf(k.name) }
 
 // loadLocations returns those of the key's index entries, in order.
-func (k *key) loadLocations() (locations []location, err error) {
+func (k *key) loadLocations() ([]location, error) {
 	list := k.head.list
 	if list == listIsApart {
 		list, _ = k.shard.Get(k.longListName()) // a lost list must not keep the key from being repaired
 	}
+	return parseList(list)
+}
 
+func parseList(list string) (locations []location, err error) {
 	in := replica.Reader{B: []byte(list)}
 	for len(in.B) > 0 {
 		size := len(in.Bytes())

@@ -57,4 +57,6 @@ func (durableHook) currentNames(get func(name string) string) currentNames {
 	return &entries.Current{Get: get}
 }
 
+func (durableHook) searchOrphans() orphanSearch { return entries.NewOrphans() }
+
 func (durableHook) memoryHint(k *fsm.Keyspace) string { return durablekeys.MemoryHint(k) }

@@ -32,6 +32,8 @@ type hook interface {
 	keyOf(name string) string
 	// currentNames hides the values that repairs have replaced. get returns an entry of the frozen shard, or "".
 	currentNames(get func(name string) string) currentNames
+	// searchOrphans begins a search in a shard of durable keys that may have lost writes.
+	searchOrphans() orphanSearch
 	// memoryHint returns a clause for the end of a hint, which leads to what fills a keyspace; "" for ordinary keyspaces.
 	memoryHint(k *fsm.Keyspace) string
 }
@@ -50,4 +52,12 @@ type currentNames interface {
 	Prefixes(prefix string) []string
 	// NameOf returns the name under which an entry is shown, or "" if it is hidden.
 	NameOf(entry string) string
+}
+
+// orphanSearch finds the entries of a shard that nothing could delete any more.
+type orphanSearch interface {
+	// Add notes an entry that is not deleted.
+	Add(name, value string)
+	// Names returns those of the orphans among them.
+	Names() map[string]bool
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/storesearch"
@@ -181,6 +182,48 @@ func TestSalvageReportsAWriteWithoutAGoodCopy(t *testing.T) {
 		if w.owner("a").Epoch == oldEpoch {
 			t.Error("the owners may still use what they have cached")
 		}
+	})
+}
+
+// The lost write has moved an entry, and a later one has stored the head that lists only the new entry.
+func TestSalvageLeavesNoIndexEntryThatOutlivesItsKey(t *testing.T) {
+	tier.Require(t, tier.CI)
+	withFiles(t, 3, func(t *testing.T, w onFiles) {
+		filling := strings.Repeat("x", 2000)
+		for n, reply := range []string{
+			`{"values": {"v": 1}, "index": {"i": [{"at": ["kept"]}, {"at": ["old"]}]}}`,
+			`{"values": {"v": "` + filling + valueMark("moved") + filling + `"}, "index": {"i": [{"at": ["kept"]}, {"at": ["new"]}]}}`,
+			`{"values": {"v": 3}}`,
+		} {
+			w.commitReply("moved", reply)
+			w.saveInEveryShard(fmt.Sprint("after-", n, "-"))
+		}
+		w.cutPowerWithHoles("moved", "moved", "moved")
+		w.boot("n1", "n2", "n3")
+		w.awaitAdvice(acceptCommand, "n1", "n2", "n3")
+		w.salvage(true)
+		w.wantWritten()
+
+		page, err := w.Nodes()["n1"].Store.Turns().ReadIndex(w.context(), "lots", durablekeys.IndexQuery{Index: "i"})
+		if err != nil || len(page.Entries) != 1 || string(page.Entries[0].At) != `["kept"]` {
+			t.Errorf("the index has %s, and the error is %v", page.Entries, err)
+		}
+	})
+}
+
+// commitReply commits a turn of a key.
+func (w onFiles) commitReply(key, text string) {
+	w.t.Helper()
+	reply, err := turnjson.ParseReply([]byte(text), 0)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+
+	w.step(key, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+		turn := entries.Turn{Key: key}
+		view, beginErr := turn.Begin(shard, nil, now)
+		result, err := turn.Commit(shard, view.Version, &reply.Effects, nil, now)
+		return result, errors.Join(beginErr, err)
 	})
 }
 

@@ -30,9 +30,10 @@ type ownShard struct {
 // plannedShard is such a shard with its sources. Those of a multi shard are merged without a chain.
 type plannedShard struct {
 	ownShard
-	isMulti bool
-	sources []remoteSource
-	chain   replica.SalvagePlan
+	isMulti   bool
+	isDurable bool
+	sources   []remoteSource
+	chain     replica.SalvagePlan
 }
 
 // survey has the responses of the stores about one keyspace.
@@ -151,7 +152,7 @@ func (found survey) planShard(k *fsm.Keyspace, shard ownShard, ownNode string) p
 			Store: s.Store, IsOwn: s.node == ownNode, IsOpen: s.IsOpen, HasLostHistory: s.HasLostHistory, Holes: s.Holes, Extents: found.extents[n][shard.number],
 		}
 	}
-	return plannedShard{ownShard: shard, sources: found.sources, chain: replica.PlanSalvage(k, shard.number, shard.row, sources)}
+	return plannedShard{ownShard: shard, isDurable: k.IsDurable(), sources: found.sources, chain: replica.PlanSalvage(k, shard.number, shard.row, sources)}
 }
 
 // holesFor counts the holes of each store that may have anything of a shard.

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
@@ -56,11 +57,44 @@ func (s *salvager) fill(ctx context.Context, w *stagedWriter, p salvagePlan) err
 	}
 
 	for _, shard := range p.shards {
-		if err := w.writeShard(ctx, shard); err != nil {
+		orphans, err := s.findOrphans(ctx, shard)
+		if err != nil {
+			return err
+		}
+		if err := w.writeShard(ctx, shard, orphans); err != nil {
 			return err
 		}
 	}
 	return w.endRecord()
+}
+
+// findOrphans returns the names of the entries that a lost write would have deleted, and that no later write could.
+// It merges the shard once more for that, because an orphan may sort before the entry that exposes it.
+func (s *salvager) findOrphans(ctx context.Context, shard plannedShard) (map[string]bool, error) {
+	if !shard.isDurable || shard.chain.Verdict == replica.Whole {
+		return nil, nil
+	}
+
+	search := s.hook.searchOrphans()
+	err := shard.merge(ctx, nil, func(c replica.Change) error {
+		for _, e := range c.Entries() {
+			if !e.Deleted {
+				search.Add(e.Key, e.Value)
+			}
+		}
+		return nil
+	})
+	return search.Names(), err
+}
+
+// merge passes to note the changes that make a shard with a chain, without the entries whose names are omitted.
+func (s plannedShard) merge(ctx context.Context, omitted map[string]bool, note func(replica.Change) error) error {
+	read := func(source int, q replica.FragmentQuery) (replica.FragmentPage, error) {
+		page, err := s.sources[source].readFragment(ctx, q)
+		page.Items = slices.DeleteFunc(page.Items, func(i item) bool { return omitted[i.Key] })
+		return page, err
+	}
+	return s.chain.Write(salvageLimits, read, note)
 }
 
 // firstRecords returns what the new log says of its store. It is the same store, so it stays in its in-sync sets.
@@ -82,12 +116,9 @@ func (r *remains) firstRecords(now time.Time, losses map[string]uint64, accepted
 	return append(records, lineage.encode())
 }
 
-func (w *stagedWriter) writeShard(ctx context.Context, shard plannedShard) error {
+func (w *stagedWriter) writeShard(ctx context.Context, shard plannedShard, omitted map[string]bool) error {
 	if !shard.isMulti {
-		read := func(source int, q replica.FragmentQuery) (replica.FragmentPage, error) {
-			return shard.sources[source].readFragment(ctx, q)
-		}
-		return shard.chain.Write(salvageLimits, read, func(c replica.Change) error {
+		return shard.merge(ctx, omitted, func(c replica.Change) error {
 			return w.note(recordChanges, func(b []byte) []byte { return replica.AppendNote(b, shard.id, c) })
 		})
 	}

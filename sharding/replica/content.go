@@ -62,6 +62,9 @@ type Change struct {
 	following int
 }
 
+// Entries returns those that the change adds, which may be deletions.
+func (c Change) Entries() []*Entry { return c.entries }
+
 // Needs are the oldest records of the log that a shard needs: for its table, and for a copy that is
 // under way. 0 stands for none.
 type Needs struct{ Table, Copy uint64 }
