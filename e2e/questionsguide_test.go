@@ -34,7 +34,9 @@ func TestTheGuideToQuestions(t *testing.T) {
 	handler := strings.Join(captures(python, page), "\n") + captures(python, section)[0] + `
 handle_others = handle
 def handle(turn):
-    return open_listener(turn) if turn["kind"] == "open" else {} if turn["kind"] == "close" else handle_others(turn)
+    if turn["kind"] == "open":
+        return open_listener(turn | {"values": {"users": ["user-anna"]}})
+    return {} if turn["kind"] == "close" else handle_others(turn)
 `
 	const start = "paceline dev ./todo &\n"
 	edits := "sed -i 's/^handles: .batches/&, questions, listeners/' todo/paceline.yaml\ncat >todo/handler.py <<'END'\n" + handler + "END\n"
@@ -45,9 +47,12 @@ listen="localhost:7780/api/room -H Accept:text/event-stream --max-time 3"
 responds 200 $listen -b cookies
 responds 401 $listen -b sid=user-anna.wrong
 responds 401 localhost:7780/api/user-anna -d 'another password'
+responds 404 localhost:7780/api/item-1 -b cookies -X DELETE
+responds 401 localhost:7780/api/user-anna/all -b "ref=?sid=$(grep -o 'user-anna.*' cookies)"
 responds 400 'localhost:7780/api/user-anna/all?after=garbage' -b cookies
 
 curl localhost:7780/api/user-ben -c bens -d 'correct horse'
+responds 403 $listen -b bens
 responds 403 localhost:7780/api/item-1 -b bens -X PUT --json '{"title": "mine", "priority": 1, "done": false}'
 curl localhost:7780/api/user-anna/all -b bens | grep -F '"titles": []'
 
