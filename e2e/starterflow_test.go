@@ -44,6 +44,9 @@ test('groups', async (t) => {
     console.log((await flow.request(['first', 'second'][n], 'POST', '/', { body })).text)
   }
   await assert.rejects(flow.request('a', 'POST', '/', { body: [{ typo: 1 }] }), /typo/)
+
+  flow.handlers.accounts = () => ({ body: NaN })
+  await assert.rejects(flow.request('a', 'GET', '/', { group: 'accounts' }), /NaN/)
 })
 `},
 	"php": {"across.php", "php handler_test.php && php across.php", `<?php
@@ -58,6 +61,13 @@ try {
     $flow->request('a', 'POST', '/', body: [['typo' => 1]]);
     exit(1);
 } catch (RuntimeException) {
+}
+
+$flow->handlers['accounts'] = fn ($t) => ['body' => [$t['missing']]];
+try {
+    $flow->request('a', 'GET', '/', group: 'accounts');
+    exit(1);
+} catch (ErrorException) {
 }
 `},
 	"go": {"across_test.go", "go test -v", `package main

@@ -18,7 +18,8 @@ that, and a test that uses it.
 
 Replies are checked and applied by the code of a node, with values, indexes, questions, messages, alarms and
 tasks. There are no listeners and no proxy. A request ends when all work that is due has run, and time
-passes only when the test waits. A reply that is not valid, or a message that fails, is an error.
+passes only when the test waits. A reply that is not valid, a message or a question that fails, and a
+request that a node would refuse, as for a wrong cursor, are errors and have no response.
 
 Each line of the input is a step in JSON: {"wait": SECONDS}, or a request with "key" and optionally "group",
 "method", "path", "headers", and "body" or "text". For each run of a turn, the command prints a line with

@@ -114,10 +114,11 @@ func TestFlows(t *testing.T) {
 		"a refused message is an error": {
 			post("anna", `{"send": [{"to": "ben", "body": [{"status": 400}]}]}`), `the message for key "ben" of group shop has failed`,
 		},
-		"a message needs senders":  {post("anna", `{"send": [{"group": "vault", "to": "ben"}]}`), "does not accept messages"},
-		"a question needs senders": {post("anna", `{"read": {"group": "vault", "key": "ben"}}`), "error: "},
-		"a question needs handles": {`{"key": "a", "group": "vault", "body": [{"read": {"key": "b"}}]}`, "questions"},
-		"a loop ends":              {post("anna", `{"send": [{"to": "ben", "body": "loop"}]}`), `loop at key "ben"`},
+		"a message needs senders":    {post("anna", `{"send": [{"group": "vault", "to": "ben"}]}`), "does not accept messages"},
+		"a question needs senders":   {post("anna", `{"read": {"group": "vault", "key": "ben"}}`), "senders: [shop]"},
+		"a wrong cursor is an error": {post("anna", `{"read": {"index": "all", "after": "x"}}`), "error: the cursor is not valid"},
+		"a question needs handles":   {`{"key": "a", "group": "vault", "body": [{"read": {"key": "b"}}]}`, "questions"},
+		"a loop ends":                {post("anna", `{"send": [{"to": "ben", "body": "loop"}]}`), `loop at key "ben"`},
 		"a bad step is an error": {
 			`{"group": "nope", "key": "a"}`, "only shop, accounts, vault", `{}`, "needs a key", `{"kye": "a"}`, "kye",
 			`{"wait": -1}`, "from 0", `{"key": "a", "path": "a b"}`, "slash", `nonsense`, "JSON object",

@@ -8,6 +8,18 @@ import { createInterface } from 'node:readline'
 export const whyNoFlow = spawnSync('paceline', ['flow', '--help']).error ? 'a flow needs paceline on the PATH' : false
 
 /**
+ * Fails a reply that main.mjs would refuse, because JSON writes NaN, Infinity and invalid dates as null.
+ * @type {(this: any, name: string, value: unknown) => unknown}
+ */
+function refuseNaN(name, value) {
+  const number = this[name] instanceof Date ? this[name].getTime() : value
+  if (typeof number === 'number' && !Number.isFinite(number)) {
+    throw new RangeError(`"${name}" is ${number}`)
+  }
+  return value
+}
+
+/**
  * Keeps the keys of the services in this folder and in any others, until the test ends.
  * @param {{after: (cleanup: () => unknown) => void}} test
  * @param {Handler} handle
@@ -23,7 +35,7 @@ export function startFlow(test, handle, ...folders) {
 
   /** @param {unknown} value */
   async function exchange(value) {
-    child.stdin.write(JSON.stringify(value) + '\n')
+    child.stdin.write(JSON.stringify(value, refuseNaN) + '\n')
     return JSON.parse((await lines.next()).value ?? '{"error": "paceline flow has ended"}')
   }
 

@@ -20,6 +20,10 @@ final class Flow
 
     public function __construct(callable $handle, string ...$folders)
     {
+        // A warning fails a turn, as it does in main.php.
+        set_error_handler(fn (int $level, string $message, string $file, int $line): bool =>
+            error_reporting() & $level & ~E_DEPRECATED ? throw new ErrorException($message, 0, $level, $file, $line) : false);
+
         $this->handle = Closure::fromCallable($handle);
         $this->process = proc_open(['paceline', 'flow', '.', ...$folders], [['pipe', 'r'], ['pipe', 'w']], $this->pipes, __DIR__);
     }
