@@ -31,14 +31,15 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
         return {"status": 401}
 
     user, seat = turn["reads"][0]["body"], SEAT.fullmatch(turn["key"])
-    match turn["method"], turn["key"].split("-", 1):
+    kind, _, name = turn["key"].partition("-")
+    match turn["method"], kind:
         case "POST", _ if seat:
             return book(turn, user["id"], seat["event"], PRICES[seat["row"]])
         case "DELETE", _ if is_booked_by(turn, user["id"]):
             return {"values": {"booking": None}, "status": 204}  # its entries end with it
-        case "GET", ["user", name] if name == user["id"]:
+        case "GET", "user" if name == user["id"]:
             return list_bookings(turn, name)
-        case "GET", ["event", name] if user["isOrganizer"] and len(name) <= 40:
+        case "GET", "event" if user["isOrganizer"] and len(name) <= 40:
             return report(turn, name)
     return {"status": 404}
 

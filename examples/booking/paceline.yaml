@@ -14,7 +14,7 @@ minSize: 2
 maxSize: 2
 service:
   pathPrefix: /accounts
-  routeByShard: {key: "path:2", durable: true, senders: [bookings]}
+  routeByShard: {key: "path:2", durable: true, senders: [bookings], identityCookies: [sid]}
 ---
 kind: template
 name: bookings
@@ -31,4 +31,4 @@ minSize: 2
 maxSize: 2
 service:
   pathPrefix: /bookings
-  routeByShard: {key: "path:2", durable: true, senders: [accounts]}
+  routeByShard: {key: "path:2", durable: true, senders: [accounts], identityCookies: [sid]}
