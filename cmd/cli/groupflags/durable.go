@@ -47,7 +47,7 @@ func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "without --turns, deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
 	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",
 		"with --turns, for how long a repeated Idempotency-Key gets the first response, outages excluded (default: 10m, and up to a day more while the store has capacity)")
-	cmd.Flags().StringArray("senders", nil, "another group that may send messages to these keys (repeatable; replaces the current list), or none; the version needs --handles groups")
+	cmd.Flags().StringArray("senders", nil, "another group that may send messages or questions to these keys (repeatable; replaces the current list), or none; the version needs --handles groups or --handles questions")
 	f.Tie(cmd, "senders", "service.routeByShard.senders", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "senders", "none") })
 	cmd.Flags().StringArray("origins", nil, "with --handles listeners, another origin whose pages may listen, such as https://app.example.com (repeatable; replaces the current list), * or none")
 	f.Tie(cmd, "origins", "service.routeByShard.origins", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "origins", "none") })
