@@ -1,5 +1,8 @@
 #!/usr/bin/python3 -S
-"""The program of package listledger. The group "guests" checks sessions, and the group "bookings" has an index."""
+"""The program of package listledger.
+
+The group "guests" checks sessions, and the group "bookings" has an index.
+"""
 import json
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

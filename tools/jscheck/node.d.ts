@@ -32,6 +32,7 @@ declare module 'node:http' {
   }
 
   export interface ServerResponse {
+    statusCode: number
     readonly writableEnded: boolean
     writeHead(status: number, headers?: Record<string, string>): this
     flushHeaders(): void
@@ -64,6 +65,7 @@ declare module 'node:stream/consumers' {
   import { IncomingMessage } from 'node:http'
 
   export function json(stream: IncomingMessage): Promise<any>
+  export function text(stream: IncomingMessage): Promise<string>
 }
 
 declare module 'ws' {
