@@ -80,7 +80,7 @@ var repairRules = []fsmtest.Rule{
 	{Name: "new epochs begin only once", File: "replay.go", With: "e.self.Lost = nil", Without: ""},
 	{Name: "a loss begins new epochs", File: "salvagewrite.go", With: "range accepted.Shards", Without: "range accepted.Shards[:0]"},
 	{Name: "a salvage leaves free space", File: "salvagewrite.go", With: "free < minFreeDisk", Without: "free < 0"},
-	{Name: "a loss leaves no orphans", File: "salvagewrite.go", With: "return omitted[i.Key]", Without: "return false"},
+	{Name: "a loss leaves no orphans", File: "salvagewrite.go", With: "note(c.Without(omitted))", Without: "note(c)"},
 	{Name: "a recovery does not pass over a damaged store", File: "recover.go", With: "damagedHolder(st, row); exists", Without: "damagedHolder(st, row); exists && false"},
 }
 

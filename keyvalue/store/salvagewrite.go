@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"slices"
 	"syscall"
 	"time"
 
@@ -90,11 +89,10 @@ func (s *salvager) findOrphans(ctx context.Context, shard plannedShard) (map[str
 // merge passes to note the changes that make a shard with a chain, without the entries whose names are omitted.
 func (s plannedShard) merge(ctx context.Context, omitted map[string]bool, note func(replica.Change) error) error {
 	read := func(source int, q replica.FragmentQuery) (replica.FragmentPage, error) {
-		page, err := s.sources[source].readFragment(ctx, q)
-		page.Items = slices.DeleteFunc(page.Items, func(i item) bool { return omitted[i.Key] })
-		return page, err
+		return s.sources[source].readFragment(ctx, q)
 	}
-	return s.chain.Write(salvageLimits, read, note)
+	// The pages stay whole, because an empty one would end a tail early.
+	return s.chain.Write(salvageLimits, read, func(c replica.Change) error { return note(c.Without(omitted)) })
 }
 
 // firstRecords returns what the new log says of its store. It is the same store, so it stays in its in-sync sets.

@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -64,6 +65,12 @@ type Change struct {
 
 // Entries returns those that the change adds, which may be deletions.
 func (c Change) Entries() []*Entry { return c.entries }
+
+// Without returns the change without the entries of some keys. c must not be used afterwards.
+func (c Change) Without(keys map[string]bool) Change {
+	c.entries = slices.DeleteFunc(c.entries, func(e *Entry) bool { return keys[e.Key] })
+	return c
+}
 
 // Needs are the oldest records of the log that a shard needs: for its table, and for a copy that is
 // under way. 0 stands for none.
