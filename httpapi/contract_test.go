@@ -256,7 +256,7 @@ func (c *contractCheck) checkList() {
 
 func (c *contractCheck) page(query string) (list client.List[json.RawMessage]) {
 	plain, own, _ := strings.Cut(c.path, "?")
-	if strings.HasPrefix(own, "key=") { // it says whose list it is
+	if strings.HasPrefix(own, "key=") || strings.HasPrefix(own, "index=") { // it says whose list it is
 		query = own + "&" + query
 	}
 

@@ -191,6 +191,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				if r.ID == "lookup-key" || r.ID == "get-key-copies" || r.ID == "get-durable-key" || r.ID == "list-durable-messages" || r.ID == "list-durable-tasks" {
 					path += "?key=alice"
 				}
+				if strings.HasSuffix(r.ID, "-index-entries") {
+					path = strings.Replace(r.Path, "{keyspace}", "lots-data", 1) + "?index=by-bidder"
+				}
 				w := a.do(r.Method, path, "")
 				if w.Code != 200 {
 					t.Fatalf("status %d: %s", w.Code, w.Body)

@@ -42,7 +42,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"token", "verb update", "a token's rights never change; create another one"},
 	{"volume", "verb create, verb update", "a volume is declared by its group's template"},
 
-	{"api backup.extract cluster.create deploy durable.restore group.scale metrics.push template.diff", "name form", "the first two arguments are two things"},
+	{"api backup.extract cluster.create deploy durable.index durable.restore group.scale metrics.push template.diff", "name form", "the first two arguments are two things"},
 	{"durable.erase durable.send", "name form", "it accepts GROUP/KEY, but takes any number of keys, so the check cannot see that"},
 	{"durable.list", "form of the group", "the keys of each group need a right of their own, so nothing lists those of all"},
 	{"cluster.create cluster.rename cron.create new secret.create token.create", "completion of NAME", "the name is new"},
@@ -62,6 +62,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"metrics.push", "completion of METRIC=VALUE", "any metric"},
 
 	{"agent dev sample ui", "JSON", "a server, which has no result"},
+	{"flow", "JSON", "it speaks only JSON, in lines with a test"},
 	{"demo demo.compose demo.fleet demo.locks demo.shards", "JSON", "a presentation for people"},
 	{"recover upgrade", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
 	{"network.remove network.setup network.undo", "JSON", "it has JSON as keygen does, but needs root and a machine of its own"},
