@@ -49,5 +49,5 @@ func (p *Proxy) ResumeBatches(group, id string) {
 	p.plans.targets()[group].all[id].batchesResumeAt.Store(0)
 }
 
-// SuspectWait sets how long a suspect waits for the others.
+// SuspectWait sets how long a suspect that hangs or is lost holds up the next one.
 func (p *Proxy) SuspectWait(d time.Duration) { p.timing.suspectTurn = d }

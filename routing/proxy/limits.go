@@ -116,7 +116,7 @@ type timing struct {
 	lostGrace time.Duration
 	// lateRefusal is how long the head of an owner's gRPC response waits for trailers that make it a refusal.
 	lateRefusal time.Duration
-	// suspectTurn bounds the wait of a suspect turn for the others, one of which may hang.
+	// suspectTurn is for how long a suspect turn that hangs, or has lost its owner again, holds up the next one.
 	suspectTurn time.Duration
 }
 
@@ -127,6 +127,6 @@ func standardTiming() timing {
 		recent:         time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
 		agentPause: probeAgain, unreachedPause: 30 * time.Second, lateRefusal: 100 * time.Millisecond,
-		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, suspectTurn: 2 * time.Second,
+		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, suspectTurn: time.Second,
 	}
 }

@@ -370,3 +370,47 @@ func TestSuspectsRunOneAtATime(t *testing.T) {
 	}
 	f.quiet()
 }
+
+func TestASuspectThatHangsOrIsLostHoldsUpTheNextForALimitedTime(t *testing.T) {
+	for name, wait := range map[string]time.Duration{"hangs": time.Millisecond, "is lost": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			arrived := make(chan string, 10)
+			f := newBatchFleet(t, fsm.Service{}, func(w http.ResponseWriter, r *http.Request) {
+				key, _ := io.ReadAll(r.Body)
+				arrived <- string(key)
+				switch string(key) {
+				case "hangs":
+					<-r.Context().Done()
+				case "is lost":
+					panic(http.ErrAbortHandler)
+				}
+				_, _ = fmt.Fprintf(w, `"%s alone"`, key)
+			})
+			f.p.SuspectWait(wait)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			suspect := func(key string) <-chan string {
+				run := requestOf(key)
+				run.IsSuspect = true
+				return f.start(ctx, run)
+			}
+
+			first := suspect(name)
+			<-arrived
+			if name == "hangs" {
+				f.want([]<-chan string{suspect("next")}, "alone")
+				return
+			}
+
+			f.want([]<-chan string{first}, string(durablekeys.OwnerLost))
+			next := suspect("next")
+			eventually(t, "the next one waits", func() bool { return f.p.UnderWay().Instances == 1 })
+			f.want([]<-chan string{f.start(ctx, requestOf("other"))}, "alone")
+			cancel()
+			f.want([]<-chan string{next}, string(fsm.KindOf(context.Canceled)))
+			if <-arrived != "other" || len(arrived) > 0 {
+				t.Error("the next suspect has gone to an owner that may be dying")
+			}
+		})
+	}
+}

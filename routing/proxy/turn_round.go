@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -82,15 +83,18 @@ func (x *exchange) attemptAsSuspect() keyAttempt {
 	case slot <- struct{}{}:
 	case <-x.shard.stopped:
 		return x.abandonTurn()
-	case <-time.After(x.p.timing.suspectTurn):
+	case <-time.After(x.t.spec.Timeouts.Request.Std() / 2):
 		return x.attemptAtOwner()
 	}
 
+	free := sync.OnceFunc(func() { <-slot })
+	lease := time.AfterFunc(x.p.timing.suspectTurn, free)
 	a := x.attemptAtOwner()
-	if isConnectionLost(a.outcome) { // a dying process may still accept the next one
-		time.AfterFunc(exitTime, func() { <-slot })
+	if isConnectionLost(a.outcome) { // on a busy machine, a dying process accepts connections for a while
+		lease.Reset(x.p.timing.suspectTurn)
 	} else {
-		<-slot
+		lease.Stop()
+		free()
 	}
 	return a
 }
