@@ -73,15 +73,13 @@ func (s *story) wantBegun(sizes ...int) {
 	}
 }
 
-func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
-
 func TestFewTurnsNeverWait(t *testing.T) {
 	withQuickOwner(t, func(s *story) {
 		s.join(few-1, false)
 		for n := range 100 {
 			s.join(1, false)
 			s.leave(n, n)
-			pass(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 		}
 		s.wantBegun()
 	})
@@ -103,7 +101,7 @@ func TestARoundBeginsWhenTheLastIsNearlyOver(t *testing.T) {
 
 		s.leave(54, 67)
 		s.join(1, false)
-		pass(time.Hour)
+		synctest.Sleep(time.Hour)
 		s.wantBegun(60, 5)
 	})
 }
@@ -112,19 +110,19 @@ func TestTurnsThatHangHoldUpTheNextRoundOnlyBriefly(t *testing.T) {
 	withQuickOwner(t, func(s *story) {
 		s.join(3, false)
 		s.join(60, true)
-		pass(few*patiencePerTurn - 1)
+		synctest.Sleep(few*patiencePerTurn - 1)
 		s.wantBegun()
-		pass(1)
+		synctest.Sleep(1)
 		s.wantBegun(60)
 
-		pass(maxPatience / 2)
+		synctest.Sleep(maxPatience / 2)
 		s.join(4, true)
-		pass(maxPatience/2 - 1)
+		synctest.Sleep(maxPatience/2 - 1)
 		s.wantBegun(60)
-		pass(1)
+		synctest.Sleep(1)
 		s.wantBegun(60, 4)
 
-		pass(4 * patiencePerTurn)
+		synctest.Sleep(4 * patiencePerTurn)
 		s.join(3, false)
 	})
 }
