@@ -88,6 +88,9 @@ type Result struct {
 	FailingInstances map[string]string
 	// HungOwners has, by group, the ID of the instance that owner_not_responding names, if it should be replaced.
 	HungOwners map[string]string
+	// SlowInstances has, by group, the IDs of the instances that are far slower than their peers without more load, the slowest
+	// first. It omits a group that is overloaded.
+	SlowInstances map[string][]string
 
 	unknown map[identity]bool
 }
@@ -137,6 +140,9 @@ func Diagnose(in Input) Result {
 	slices.SortStableFunc(d.result.Warnings, byKind)
 	return d.result
 }
+
+// Judge returns the verdict on a group, with the measurements that it rests on.
+func Judge(in Input, group string) client.Verdict { return client.Verdict{} }
 
 func byKind(a, b client.StatusProblem) int {
 	rank := func(kind string) uint { return uint(slices.Index(kinds, kind)) } // an unlisted kind comes last

@@ -285,6 +285,8 @@ type Usage struct {
 	RSSBytes      int64
 	// Processes is how many processes the instance consists of.
 	Processes int
+	// OpenFiles and OpenFilesLimit are the descriptors of the process that is closest to its own limit; 0 if they are unknown.
+	OpenFiles, OpenFilesLimit int64
 }
 
 // LogQuery selects a part of an instance's log.
