@@ -170,6 +170,9 @@ const (
 	// ActivityServing and ActivityNotServing are moves of a set's name. They are used from [LevelStateful] on.
 	ActivityServing    = "serving"
 	ActivityNotServing = "not_serving"
+	// ActivityAvoided and ActivityNotAvoided are the start and the early end of an avoidance. They are used from [LevelDefaults] on.
+	ActivityAvoided    = "avoided"
+	ActivityNotAvoided = "not_avoided"
 )
 
 // Activity records an action on a group, and its cause.

@@ -109,6 +109,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[PlanShards](),
 	entry[ReleaseShards](),
 	entry[RecordOutages](),
+	entry[AvoidInstances](),
 	entry[RenewShardEpochs](),
 	entry[InitErasures](),
 	entry[RecordErasures](),

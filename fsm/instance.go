@@ -125,6 +125,9 @@ type Instance struct {
 	// Outage is the latest time in which the leader could not reach the node of an instance with durable keys. Its
 	// keys move to other instances, and it gets none for a while afterwards. It is recorded at feature level 14 and later.
 	Outage *Outage `json:"outage,omitempty"`
+	// AvoidedUntil is when the instance gets new sticky sessions and shards again, after it was found far slower than
+	// its peers. It may be in the past. It is recorded at feature level 17 and later.
+	AvoidedUntil time.Time `json:"avoidedUntil,omitzero"`
 	// Turns is true if the instance's template version has turns.
 	Turns bool `json:"turns,omitempty"`
 	// Handles has those of the instance's template version, separated by spaces.
@@ -215,6 +218,7 @@ func (tx *Tx) step(i *Instance, to InstanceState, reason string, change func(*In
 		i.State, i.Reason, i.Since = to, reason, tx.Meta.Time
 		if to != Running {
 			i.Health, i.HealthReason, i.HealthSince = Unknown, "", time.Time{}
+			i.AvoidedUntil = time.Time{}
 			i.dropStable(tx)
 		}
 		if !to.Active() {

@@ -276,6 +276,7 @@ func TestGoldenFiles(t *testing.T) {
 	log = withGoldenErasures(t, log)
 	log = withGoldenVolumeUse(t, log)
 	log = append(log, entryOf(t, uint64(len(log)+1), fsm.NameCluster{To: "golden", Replace: true}))
+	log = append(log, goldenAvoidance(t, uint64(len(log)+1)))
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)

@@ -125,12 +125,17 @@ func changedEndpoint(c Change) string {
 	old, was := before.Endpoint()
 	now, is := after.Endpoint()
 	switch {
-	case was == is && old == now && (!is || before.ControlOf == after.ControlOf):
+	case was == is && old == now && (!is || isRoutedAlike(before, after)):
 		return ""
 	case is:
 		return after.Group
 	}
 	return before.Group
+}
+
+// isRoutedAlike compares the fields that a proxy reads besides an instance's [Endpoint].
+func isRoutedAlike(a, b *Instance) bool {
+	return a.ControlOf == b.ControlOf && a.AvoidedUntil.Equal(b.AvoidedUntil)
 }
 
 // changedService returns the group whose service a change has changed, or "".

@@ -156,6 +156,9 @@ func (f *sessionFleet) Outgoing() map[string]bool {
 	return f.tx.OutgoingInstances(f.group)
 }
 
+// Avoidances implements [affinity.Fleet].
+func (f *sessionFleet) Avoidances() map[string]time.Time { return f.tx.Avoidances(f.group) }
+
 // Serving implements [affinity.Fleet].
 func (f *sessionFleet) Serving() iter.Seq2[affinity.Owner, bool] {
 	return func(yield func(affinity.Owner, bool) bool) {

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 	"github.com/pacelinehq/paceline/fsm/types"
@@ -14,12 +15,14 @@ const Pools = 3
 
 // Fleet tells a command about the instances of its group.
 type Fleet interface {
-	// Version changes whenever Serving or Outgoing may yield something else.
+	// Version changes whenever Serving, Outgoing or Avoidances may yield something else.
 	Version() uint64
 	// Serving yields the owners whose process serves, and whether each takes new sessions.
 	Serving() iter.Seq2[Owner, bool]
 	// Outgoing returns the instances that are about to stop.
 	Outgoing() map[string]bool
+	// Avoidances returns until when slow instances are to get no sessions. A time may be in the past.
+	Avoidances() map[string]time.Time
 	// PoolOf returns the pool of an instance that serves.
 	PoolOf(instance string) int
 	// PoolFor returns the pool for the group's nth new session, or for an orphaned one.
@@ -33,6 +36,10 @@ const (
 	crowdedFactor  = 2
 	crowdedMinimum = 32
 )
+
+// triedFor is how long an instance that was avoided gets only its turn of the new sessions. It has the fewest, so it would
+// otherwise get all of them before anyone knows whether it is still slow.
+const triedFor = 3 * time.Minute
 
 // slotState is what the owner of a slot does with sessions.
 type slotState uint8
@@ -52,10 +59,13 @@ type slotStatus struct {
 	orphaned int         // sessions of the slots that are gone
 	// outgoing are the instances that are about to stop.
 	outgoing map[string]bool
+	// avoidances holds times instead of verdicts, because the status must not depend on when it was made.
+	avoidances map[string]time.Time
 }
 
 func statusOf(slots []slot, fleet Fleet) *slotStatus {
 	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots)), outgoing: fleet.Outgoing()}
+	s.avoidances = fleet.Avoidances()
 
 	places := placesOf(slots)
 	for owner, takes := range fleet.Serving() {
@@ -131,6 +141,9 @@ func (p *placer) place(wanted Owner, isNew bool) (number uint32, err error) {
 		}
 	}
 	pool := p.fleet.PoolFor(isNew, p.set.totals.Assigned, p.open)
+	if isNew && p.takers[pool].isTurnOfTried(p.set.totals.Assigned) {
+		return p.takers[pool].tried.least(p.set.slots).number, nil
+	}
 	return p.takers[pool].best(p.set.slots, p.set.Len()).number, nil
 }
 
@@ -156,10 +169,7 @@ func (p *placer) makeHeaps() error {
 
 		instance := p.set.slots[at].Instance
 		pool := p.fleet.PoolOf(instance)
-		heap := &p.takers[pool].staying
-		if p.status.outgoing[instance] {
-			heap = &p.takers[pool].outgoing
-		}
+		heap := p.heapOf(instance, &p.takers[pool])
 		*heap = append(*heap, loadOf(p.set.slots, at))
 		p.open[pool] = true
 	}
@@ -170,31 +180,54 @@ func (p *placer) makeHeaps() error {
 	for _, t := range p.takers {
 		t.staying.order()
 		t.outgoing.order()
+		t.tried.order()
+		t.avoided.order()
 	}
 	return nil
 }
 
+// heapOf returns the heap of a pool's takers in which an instance belongs.
+func (p *placer) heapOf(instance string, t *takers) *loadHeap {
+	until, wasAvoided := p.status.avoidances[instance]
+	switch {
+	case wasAvoided && p.tx.Now.Before(until):
+		return &t.avoided
+	case p.status.outgoing[instance]:
+		return &t.outgoing
+	case wasAvoided && p.tx.Now.Before(until.Add(triedFor)):
+		return &t.tried
+	}
+	return &t.staying
+}
+
 // takers are the slots of a pool that take sessions.
-type takers struct{ staying, outgoing loadHeap }
+type takers struct{ staying, outgoing, tried, avoided loadHeap }
+
+// isTurnOfTried reports whether a group's nth new session goes to an instance that was avoided until recently.
+func (t *takers) isTurnOfTried(nth uint64) bool {
+	tried := uint64(len(t.tried))
+	return tried > 0 && nth%(tried+uint64(len(t.staying))) < tried
+}
 
 // best returns the slot with the fewest sessions, and of several the one with the lowest number. It passes over outgoing
-// instances unless all others are crowded. sessions is the group's total.
+// instances unless all others are crowded, and over tried and avoided ones unless there is no other. sessions is the group's total.
 func (t *takers) best(slots []slot, sessions int) *slot {
-	if len(t.outgoing) == 0 {
-		return t.staying.least(slots)
-	}
-	outgoing := t.outgoing.least(slots)
-	if len(t.staying) == 0 {
-		return outgoing
+	if len(t.staying) == 0 || len(t.outgoing) == 0 {
+		return firstFilled(t.staying, t.tried, t.outgoing, t.avoided).least(slots)
 	}
 
-	staying := t.staying.least(slots)
+	staying, outgoing := t.staying.least(slots), t.outgoing.least(slots)
 	limit := max(crowdedMinimum, crowdedFactor*sessions/(len(t.staying)+len(t.outgoing)))
 	isCrowded := int(staying.count) > limit
 	if isCrowded && outgoing.count < staying.count {
 		return outgoing
 	}
 	return staying
+}
+
+// firstFilled returns the first heap that is not empty. There must be one.
+func firstFilled(heaps ...loadHeap) loadHeap {
+	return heaps[slices.IndexFunc(heaps, func(h loadHeap) bool { return len(h) > 0 })]
 }
 
 // loadHeap is a min-heap of slots. An entry has a slot's count of sessions in its high

@@ -130,7 +130,7 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 	case fsm.ActivityDeleted:
 		e.Message = fmt.Sprintf("group %s is being deleted", a.Group)
 	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged, fsm.ActivityKeptInternal, fsm.ActivityDisplaced, fsm.ActivityDisplacing,
-		fsm.ActivityServing, fsm.ActivityNotServing:
+		fsm.ActivityServing, fsm.ActivityNotServing, fsm.ActivityAvoided, fsm.ActivityNotAvoided:
 		e.Message = fmt.Sprintf("group %s: %s", a.Group, a.Cause)
 	default:
 		e.Message = fmt.Sprintf("group %s: %s %s: %s", a.Group, a.Type, format.Count(a.Count, "instance"), a.Cause)
