@@ -7,9 +7,16 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Why explains the desired size of a group.
-func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Why, error) {
-	return c.get[fsm.Why](ctx, path("groups", group, "why"), opts)
+// Why explains a group's desired size. It is computed on request and not stored.
+type Why struct {
+	fsm.Why
+	// Verdict says whether the group's requests are slow, wait or fail, and why. It is absent if nothing has been measured.
+	Verdict *Verdict `json:"verdict,omitempty"`
+}
+
+// Why explains the desired size of a group, and the speed of its responses.
+func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*Why, error) {
+	return c.get[Why](ctx, path("groups", group, "why"), opts)
 }
 
 // ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".

@@ -63,6 +63,10 @@ type ProcessUsage struct {
 	CPU float64 `json:"cpu"`
 	// MemoryBytes is the resident memory.
 	MemoryBytes int64 `json:"memoryBytes"`
+	// OpenFiles is the number of file descriptors of the process that is closest to its own limit; omitted if it is unknown.
+	OpenFiles int64 `json:"openFiles,omitempty"`
+	// OpenFilesLimit is that process's limit.
+	OpenFilesLimit int64 `json:"openFilesLimit,omitempty"`
 }
 
 // KeyspaceMemory is what a keyspace takes in memory, by the nodes' reports of the last few seconds.

@@ -75,3 +75,8 @@ type ResourceUse struct {
 	// FullInSeconds is when the limit will be reached. It is absent unless the use rises steadily, and that will be soon.
 	FullInSeconds int64 `json:"fullInSeconds,omitempty"`
 }
+
+// RulesOutCapacity reports whether the verdict has located a cause that more instances would not relieve.
+func (v *Verdict) RulesOutCapacity() bool {
+	return v != nil && v.Symptom != "" && v.Place != "" && !v.CapacityHelps
+}

@@ -229,6 +229,9 @@ func TestMeasurementsReachTheSink(t *testing.T) {
 		if n := testutil.CollectAndCount(w.agent, series); n != 1 {
 			t.Errorf("%d instances in %s, want 1", n, series)
 		}
+		if n := testutil.CollectAndCount(w.agent, "paceline_instance_open_fds", "paceline_instance_max_fds"); n != 2 {
+			t.Errorf("%d series of descriptors, want 2", n)
+		}
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 		w.pass(10 * time.Second)
 		w.mu.Lock()

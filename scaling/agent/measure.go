@@ -70,6 +70,8 @@ var (
 	cpuUsed     = prometheus.NewDesc("paceline_instance_cpu_percent", "CPU usage of an instance on this node, as seen by scaling policies.", usageLabels, nil)
 	memoryUsed  = prometheus.NewDesc("paceline_instance_memory_percent", "Memory usage of an instance on this node, as seen by scaling policies.", usageLabels, nil)
 	bytesUsed   = prometheus.NewDesc("paceline_instance_memory_bytes", "Resident memory of an instance on this node.", usageLabels, nil)
+	filesUsed   = prometheus.NewDesc("paceline_instance_open_fds", "Open file descriptors of the instance's process that is closest to its limit.", usageLabels, nil)
+	filesLimit  = prometheus.NewDesc("paceline_instance_max_fds", "Limit of file descriptors of the instance's process that is closest to it.", usageLabels, nil)
 )
 
 // Describe implements [prometheus.Collector].
@@ -87,5 +89,9 @@ func (a *Agent) Collect(to chan<- prometheus.Metric) {
 		}
 		gauge(memoryUsed, u.MemoryPercent)
 		gauge(bytesUsed, float64(u.RSSBytes))
+		if u.OpenFilesLimit > 0 {
+			gauge(filesUsed, float64(u.OpenFiles))
+			gauge(filesLimit, float64(u.OpenFilesLimit))
+		}
 	}
 }

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -14,9 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// UsageCells has the columns RESERVED and USED of nodes or instances, by name. A table goes without them if the usage
+// UsageCells has the columns RESERVED, USED and DESCRIPTORS of nodes or instances, by name. A table goes without them if the usage
 // cannot be read.
-type UsageCells map[string]struct{ reserved, used string }
+type UsageCells map[string]struct{ reserved, used, descriptors string }
 
 // WithUsage adds the columns to a view, before SINCE. They are shown once something is measured.
 func WithUsage[T any](v output.View[T], cells UsageCells) output.View[T] {
@@ -33,6 +34,7 @@ func WithUsage[T any](v output.View[T], cells UsageCells) output.View[T] {
 	v.Columns = slices.Insert(v.Columns, at,
 		output.Column[T]{Title: "RESERVED", When: isMeasured, Cell: func(row *T) string { return output.Dash(cells[v.Name(row)].reserved) }},
 		output.Column[T]{Title: "USED", When: isMeasured, Cell: func(row *T) string { return output.Dash(cells[v.Name(row)].used) }},
+		output.Column[T]{Title: "DESCRIPTORS", Wide: true, IsOptional: true, Cell: func(row *T) string { return cells[v.Name(row)].descriptors }},
 	)
 	return v
 }
@@ -63,9 +65,10 @@ func (cells UsageCells) ReadInstances(ctx context.Context, c *client.Client, opt
 
 	for _, i := range page.Items {
 		row := cells[i.Instance]
-		row.reserved, row.used = reservedText(i.Reserved), ""
+		row.reserved, row.used, row.descriptors = reservedText(i.Reserved), "", ""
 		if m := i.Measured; m != nil {
 			row.used = usedText(m.CPU, m.MemoryBytes)
+			row.descriptors = descriptorsText(m)
 		}
 		cells[i.Instance] = row
 	}
@@ -84,6 +87,13 @@ func reservedText(r fsm.Resources) string {
 
 func usedText(cores float64, bytes int64) string {
 	return coresText(cores) + ", " + format.Bytes(bytes)
+}
+
+func descriptorsText(m *client.ProcessUsage) string {
+	if m.OpenFilesLimit == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d", m.OpenFiles, m.OpenFilesLimit)
 }
 
 func coresText(cores float64) string { return output.Decimal(math.Round(cores*100)/100) + " CPU" }

@@ -29,7 +29,7 @@ func groupWhy(env *command.Env) *cobra.Command {
 	var watch *bool
 	cmd := env.Verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *fsm.Why) error {
+			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *client.Why) error {
 				if !env.Out.ForPeople() || len(why.Policies) > 0 || len(why.Blocked) > 0 {
 					return showWhy(env.Out, w, why, "")
 				}
@@ -66,7 +66,7 @@ func autoscaleHint(g *fsm.Group) string {
 	return strings.Join(append(words, "--scale-on", metric), " ")
 }
 
-func showWhy(out *output.Printer, w io.Writer, why *fsm.Why, hint string) error {
+func showWhy(out *output.Printer, w io.Writer, why *client.Why, hint string) error {
 	if !out.ForPeople() {
 		return out.EncodeTo(w, why)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/cli/scalingcmd"
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,7 +22,7 @@ func TestWhyNamesTheRequestsThatAreNotCounted(t *testing.T) {
 		out := output.New(&got, io.Discard, func(string) string { return "" }, time.Now)
 		out.Format = "table"
 
-		err := scalingcmd.ShowWhy(out, &got, &fsm.Why{Summary: summary, NotCounted: notCounted}, "")
+		err := scalingcmd.ShowWhy(out, &got, &client.Why{Why: fsm.Why{Summary: summary, NotCounted: notCounted}}, "")
 		if err != nil || got.String() != want {
 			t.Errorf("it prints %q, want %q; error: %v", got.String(), want, err)
 		}

@@ -29,7 +29,7 @@ func (u *Usage) Serve(source UsageSource) {
 		own := map[string]client.ProcessUsage{}
 		for i, used := range source.Usage() {
 			if used.HasCPU {
-				own[i.ID] = client.ProcessUsage{CPU: used.Cores, MemoryBytes: used.RSSBytes}
+				own[i.ID] = client.ProcessUsage{CPU: used.Cores, MemoryBytes: used.RSSBytes, OpenFiles: used.OpenFiles, OpenFilesLimit: used.OpenFilesLimit}
 			}
 		}
 		return own, nil

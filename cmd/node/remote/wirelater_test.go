@@ -22,7 +22,7 @@ import (
 
 func (local) Usage() iter.Seq2[*fsm.Instance, driver.Usage] {
 	return func(yield func(*fsm.Instance, driver.Usage) bool) {
-		yield(&fsm.Instance{ID: "web-1"}, driver.Usage{HasCPU: true, Cores: 0.5, RSSBytes: 7})
+		yield(&fsm.Instance{ID: "web-1"}, driver.Usage{HasCPU: true, Cores: 0.5, RSSBytes: 7, OpenFiles: 8, OpenFilesLimit: 9})
 	}
 }
 
@@ -80,7 +80,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 		"demand {} -> \x00",
 		`image-check {"image":"shop:1"} -> true`,
 		"metrics  -> # HELP up Up.\n# TYPE up gauge\nup 0\n",
-		`instance-usage  -> {"web-1":{"cpu":0.5,"memoryBytes":7}}`,
+		`instance-usage  -> {"web-1":{"cpu":0.5,"memoryBytes":7,"openFiles":8,"openFilesLimit":9}}`,
 		`sync-volumes {"group":"db","loadId":"load-1","incarnation":1} -> null`,
 		"acknowledge-losses  -> 2",
 		`caller {"machine":"m1","service":"db","from":"127.0.0.1:40000","to":"127.0.0.1:5432"} -> web-1`,

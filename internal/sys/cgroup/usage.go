@@ -2,6 +2,7 @@ package cgroup
 
 import (
 	"cmp"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -61,4 +62,17 @@ func (g Group) Read() (u Usage, ok bool) {
 		u.Processes = int(number(readText(g.pids, "pids.current")))
 	}
 	return u, true
+}
+
+// PIDs lists the processes of the group and of the groups below it, except those in a PID namespace that this process cannot see.
+func (g Group) PIDs() (pids []int) {
+	_ = filepath.WalkDir(g.memory, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Name() == "cgroup.procs" {
+			for text := range strings.FieldsSeq(readText(path)) {
+				pids = append(pids, int(number(text)))
+			}
+		}
+		return nil // a group may be removed during the walk
+	})
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 })
 }

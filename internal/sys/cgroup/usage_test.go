@@ -2,6 +2,7 @@ package cgroup_test
 
 import (
 	"os"
+	"slices"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -17,6 +18,7 @@ func TestUsageOfAContainer(t *testing.T) {
 		v2 + "memory.max":   "4096\n",
 		v2 + "memory.stat":  "active_file 100\ninactive_file 1000\n",
 		v2 + "pids.current": "3\n", v2 + "memory.current": "3000\n",
+		v2 + "cgroup.procs": "7\n0\n", v2 + "init.scope/cgroup.procs": "8\n",
 	}
 	old := map[string]string{
 		"proc/7/cgroup":                                "3:pids:/docker/abc\n2:memory:/docker/abc\n1:cpu,cpuacct:/docker/abc\n0::/\n",
@@ -26,6 +28,7 @@ func TestUsageOfAContainer(t *testing.T) {
 		v1 + "memory/docker/abc/memory.limit_in_bytes": "9223372036854771712\n",
 		v1 + "memory/docker/abc/memory.stat":           "inactive_file 1\ntotal_inactive_file 1000\n",
 		v1 + "pids/docker/abc/pids.current":            "3\n",
+		v1 + "memory/docker/abc/cgroup.procs":          "7\n8\n",
 	}
 
 	for name, c := range map[string]struct {
@@ -56,7 +59,11 @@ func TestUsageOfAContainer(t *testing.T) {
 			if c.limit > 0 {
 				want = cgroup.Usage{CPU: 1500 * time.Millisecond, Memory: 2000, MemoryLimit: c.limit, Processes: 3}
 			}
-			if got, ok := cgroup.Of(root, "7").Find(c.id).Read(); got != want || ok != (c.limit > 0) {
+			group := cgroup.Of(root, "7").Find(c.id)
+			if got := group.PIDs(); c.limit > 0 && !slices.Equal(got, []int{7, 8}) {
+				t.Errorf("got the processes %v", got)
+			}
+			if got, ok := group.Read(); got != want || ok != (c.limit > 0) {
 				t.Errorf("got %+v, %t, want %+v", got, ok, want)
 			}
 		})

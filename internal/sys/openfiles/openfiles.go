@@ -1,4 +1,5 @@
 // Package openfiles finds out how many files this process may have open, and how many of them are kept from traffic.
+// It also measures the descriptors of other processes.
 package openfiles
 
 const (

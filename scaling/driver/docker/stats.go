@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/internal/sys/cgroup"
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -59,6 +60,7 @@ type meter struct {
 	isAsking     bool
 	cgroup       *cgroup.Group
 	before, last sample
+	files        openfiles.Meter
 }
 
 // add takes a sample. The caller holds mu, as for readCgroup and reset.
@@ -98,7 +100,13 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	if m.last.at.IsZero() {
 		return driver.Usage{}, unavailable("has no statistics for instance %s yet", id)
 	}
-	return m.last.since(m.before, cores), nil
+
+	u := m.last.since(m.before, cores)
+	if m.cgroup != nil { // the engine's statistics have no descriptors
+		files := m.files.Fullest(m.cgroup.PIDs())
+		u.OpenFiles, u.OpenFilesLimit = files.Open, files.Limit
+	}
+	return u, nil
 }
 
 // measure finds a container's cgroup. A node that cannot see it, as from another container, streams the engine's

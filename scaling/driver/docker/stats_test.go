@@ -48,6 +48,9 @@ func TestUsageComesFromTheCgroup(t *testing.T) {
 	if want := 100 * float64(u.RSSBytes) / engine.Memory.Limit; u.MemoryPercent != want || u.RSSBytes == 0 || u.Processes == 0 {
 		t.Errorf("got %+v, want %g%% of the memory", u, want)
 	}
+	if u.OpenFiles < 3 || u.OpenFilesLimit <= u.OpenFiles {
+		t.Errorf("got %d of %d descriptors", u.OpenFiles, u.OpenFilesLimit)
+	}
 }
 
 // The engine's PID is that of another process here, as for a node in a container.

@@ -177,7 +177,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	if d.over(r) {
 		return driver.Usage{}, fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
-	return driver.Usage{CPUPercent: 10, HasCPU: true, MemoryPercent: 5, RSSBytes: 8 << 20, Processes: 1}, nil
+	return driver.Usage{CPUPercent: 10, HasCPU: true, MemoryPercent: 5, RSSBytes: 8 << 20, Processes: 1, OpenFiles: 12, OpenFilesLimit: 1024}, nil
 }
 
 // Logs implements [driver.Driver].

@@ -176,6 +176,18 @@ func TestOpenFilesAreLimited(t *testing.T) {
 	}
 }
 
+func TestStatsFollowTheLimitOfOpenFiles(t *testing.T) {
+	n := open(t, allowOnlyShell)
+	s := sample("a", "-c", "(ulimit -n 20; exec sleep 600 3</dev/null 4</dev/null) & wait")
+	s.Command = "/bin/sh"
+	n.run(t, s)
+
+	drivertest.Eventually(t, "the child's descriptors count", func() bool {
+		u, _ := n.Stats(t.Context(), "a")
+		return u.OpenFiles >= 5 && u.OpenFilesLimit == 20 // it may have inherited more
+	})
+}
+
 func (n *node) pid(t *testing.T, id string) int {
 	t.Helper()
 	st, _, err := driver.Find(t.Context(), n, id)

@@ -50,6 +50,7 @@ func (t *procTable) use(session int, cgroups []string) (u sessionUse) {
 			u.cpu += p.cpu
 			u.rss += p.rss
 			u.processes++
+			u.pids = append(u.pids, pid)
 		}
 	}
 	return u
@@ -67,5 +68,9 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	use := d.table.use(i.rec.PID, i.rec.Cgroup)
-	return i.measure(use, d.memory), nil
+	u := i.measure(use, d.memory)
+
+	files := i.usage.files.Fullest(use.pids)
+	u.OpenFiles, u.OpenFilesLimit = files.Open, files.Limit
+	return u, nil
 }

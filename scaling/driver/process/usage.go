@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -14,6 +15,7 @@ type sessionUse struct {
 	cpu       time.Duration
 	rss       int64
 	processes int
+	pids      []int // only on Linux
 }
 
 // usageSample is an earlier look at an instance, which a rate needs.
@@ -22,6 +24,7 @@ type usageSample struct {
 	cpu    time.Duration
 	rate   float64
 	hasCPU bool
+	files  openfiles.Meter
 }
 
 // observe turns CPU time into cores used since the last look. Time that goes

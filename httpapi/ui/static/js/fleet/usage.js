@@ -11,7 +11,8 @@ import { bytes, num } from '../words.js'
  *   diskBytes?: number, diskTotalBytes?: number, dockerDiskBytes?: number, dockerDiskTotalBytes?: number,
  * }} MachineUsage
  * @typedef {{ node: string, resources: Resources, reserved: Resources, measured?: MachineUsage }} NodeUsage
- * @typedef {{ instance: string, reserved: Resources, measured?: { cpu: number, memoryBytes: number } }} InstanceUsage
+ * @typedef {{ cpu: number, memoryBytes: number, openFiles?: number, openFilesLimit?: number }} ProcessUsage
+ * @typedef {{ instance: string, reserved: Resources, measured?: ProcessUsage }} InstanceUsage
  * @typedef {'cpu' | 'memoryMiB'} Resource
  */
 
@@ -144,10 +145,12 @@ export function instanceUse({ id, group }) {
   const volumes = all.some(isMounted) ? read(`/v1/volumes?group=${group}`, { every: 10_000 }).value?.items.filter(isMounted) ?? [] : []
   const isMeasured = volumes.length > 0 && volumes.every(v => v.bytes !== undefined)
   const disk = isMeasured ? bytes(volumes.reduce((sum, v) => sum + (v.bytes ?? 0), 0)) : '–'
+  const { openFiles = 0, openFilesLimit = 0 } = usage.measured ?? {}
 
   return {
     'CPU used': instancesUse([usage], 'cpu'),
     'Memory used': instancesUse([usage], 'memoryMiB'),
+    'File descriptors': openFilesLimit > 0 && gauge(openFiles, openFilesLimit, String),
     'Disk used by volumes': (volumes.length > 0 || Boolean(usage.reserved.storageGiB)) && [disk, h('small', null, ', ' + reservedDisk(usage.reserved))],
   }
 }
