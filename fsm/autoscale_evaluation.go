@@ -59,7 +59,7 @@ type Observation struct {
 	Forecasts []Forecast `json:"forecasts,omitempty"`
 	// CatchingUp is true while a new leader is still collecting the history that forecasts need.
 	CatchingUp bool `json:"catchingUp,omitempty"`
-	// Completed is the requests per second that got a response other than 5xx from an instance.
+	// Completed is the requests per second that got a response other than 5xx or 429 from an instance.
 	Completed float64 `json:"completed,omitempty"`
 	// TimedOut is the requests per second that timed out, found the proxy's queue full, or were abandoned by many clients.
 	TimedOut float64 `json:"timedOut,omitempty"`
@@ -76,9 +76,15 @@ type Observation struct {
 	Shards RoutedShards `json:"shards,omitzero"`
 	// Sticky is true if the group has sticky sessions, which stay on their instances when it grows.
 	Sticky bool `json:"sticky,omitempty"`
-	// Idle is the number of healthy instances that get almost none of the load, in a group with sticky sessions.
+	// Idle is the number of healthy instances that get almost none of the load, in a group with sticky sessions or a Hash.
 	Idle int `json:"idle,omitempty"`
-	// DeliveryTimeouts is true if an alarm or a message has timed out within the last minute.
+	// Hash is what assigns requests to instances, if growth can move them: "address", "session", "shard", or the key of
+	// the balancer "hash", such as "header:Tenant".
+	Hash string `json:"hash,omitempty"`
+	// NoneCompleted is true if HTTP requests arrived at the proxies, and none succeeded. Without it, a missing Completed
+	// may mean that responses are not counted.
+	NoneCompleted bool `json:"noneCompleted,omitempty"`
+	// DeliveryTimeouts is true if an alarm, a message or a task has timed out or hung within the last minute.
 	DeliveryTimeouts bool `json:"deliveryTimeouts,omitempty"`
 	// Limited is the requests per second that the service's limits would refuse at any size. They are no load.
 	Limited float64 `json:"limited,omitempty"`
@@ -154,9 +160,11 @@ type Evaluation struct {
 	Overload Overload `json:"overload,omitzero"`
 	// Capacity is what an earlier overload has shown one instance to handle.
 	Capacity LearnedCapacity `json:"capacity,omitzero"`
+	// Usual is how the group has served its requests while it was not overloaded.
+	Usual Pace `json:"usual,omitzero"`
 	// ShardLimit is why more instances could not take the group's load: "shards" if each shard has an instance already,
 	// "hotShard" if the load is that of the busiest shard, "frozenShards" if the shard map is frozen, or "stickySessions" if
-	// sessions keep the load away from idle instances.
+	// sessions or a hash keep the load away from idle instances.
 	ShardLimit string `json:"shardLimit,omitempty"`
 	// EndedPeriod is present until the group has returned to its size from before a schedule that was changed or deleted.
 	EndedPeriod EndedPeriod `json:"endedPeriod,omitzero"`
@@ -228,6 +236,8 @@ func (s *State) BasisOf(g *Group) Basis {
 		b.MaxRules = 2
 	case s.Level() < LevelProducts:
 		b.MaxRules = 3
+	case s.Level() < LevelDefaults:
+		b.MaxRules = 4
 	}
 	if b.ScaledAt.IsZero() {
 		b.ScaledAt = g.CreatedAt

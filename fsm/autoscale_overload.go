@@ -49,9 +49,23 @@ type Overload struct {
 	PerInstance float64 `json:"perInstance,omitempty"`
 	// Proportional is true if a trial raised throughput in proportion to the instances that it added.
 	Proportional bool `json:"proportional,omitempty"`
-	// Distorted is true if the throughput says nothing about the capacity per instance: alarms or messages have timed out,
-	// or the load could not move to all instances.
+	// Distorted is true if the throughput says nothing about the capacity per instance: deliveries have timed out,
+	// the load could not move to all instances, or the cause was a slowdown that has ended.
 	Distorted bool `json:"distorted,omitempty"`
+	// InFlight is the number of requests in flight just before the instances of the latest trial served, if many of them waited.
+	InFlight float64 `json:"inFlight,omitempty"`
+	// GainSince is since when every evaluation has found far more throughput than an undone trial did.
+	GainSince int64 `json:"gainSince,omitempty"`
+}
+
+// Pace is the best throughput and response time of a group's last minutes without an overload.
+type Pace struct {
+	// Requests is the successful responses per second, and Seconds the time in flight for each.
+	Requests float64 `json:"requests,omitempty"`
+	Seconds  float64 `json:"seconds,omitempty"`
+	// SlowedAt is when an overload began in which the group completed fewer requests than this, in seconds of Unix time.
+	// It is present until the group has its pace back, or that overload has no effect left.
+	SlowedAt int64 `json:"slowedAt,omitempty"`
 }
 
 // Throughput is a measurement of an overloaded group at one size.
@@ -91,5 +105,6 @@ func (p *packer) overload(e *Evaluation) {
 	o, c := &e.Overload, &e.Capacity
 	p.record(&c.Requests, &c.At, &c.DoublesAfter, (*string)(&o.State), &o.Since, &o.LastAt, &o.BaseSize, &o.Floor,
 		&o.Before.Serving, &o.Before.Rate, &o.Before.Seconds, &o.BaseThroughput, &o.TrialSize, &o.TrialAt,
-		&o.After.Serving, &o.After.Rate, &o.After.Seconds, &o.PerInstance, &o.Proportional, &o.Failures, &o.RetryAt, &o.Distorted)
+		&o.After.Serving, &o.After.Rate, &o.After.Seconds, &o.PerInstance, &o.Proportional, &o.Failures, &o.RetryAt, &o.Distorted,
+		&o.InFlight, &o.GainSince)
 }

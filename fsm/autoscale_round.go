@@ -126,6 +126,10 @@ type packer struct {
 // legacyFields is the length of an evaluation's record below [LevelOperations].
 const legacyFields = 16
 
+// rulesWithPace is the first version of the rules whose evaluations have a second record. At the end of the first record,
+// its fields would cost every busy group a long run of zeros.
+const rulesWithPace = 5
+
 // evaluation defines the format for both directions. A new field goes to the end of its record.
 func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	readings, findings, clamps, forecasts := len(e.Readings), len(e.Findings), len(e.Clamps), len(e.Forecasts)
@@ -145,6 +149,9 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	}
 
 	p.record(fields...)
+	if e.Rules >= rulesWithPace {
+		p.record(&e.Usual.Requests, &e.Usual.Seconds, &e.Hash, &e.NoneCompleted, &e.Usual.SlowedAt)
+	}
 	if hasOverload && e.Rules != 0 {
 		p.overload(e)
 	}

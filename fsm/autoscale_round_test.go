@@ -43,7 +43,7 @@ func fullEvaluation() *fsm.Evaluation {
 // newestEvaluation has a value in every field.
 func newestEvaluation() *fsm.Evaluation {
 	e := fullEvaluation()
-	e.Completed, e.TimedOut, e.RollingOut, e.Rules = 480, 12.5, true, fsm.CurrentRules
+	e.Completed, e.TimedOut, e.RollingOut, e.Rules = 480, 12.5, true, 5
 	e.SlowScaleIn, e.Burst, e.RegretWindow = fsm.SlowForSessions, fsm.Burst{Requests: 900, Waiting: 40}, fsm.Duration(2*time.Minute)
 	e.Readings[0].Warning, e.Readings[0].Repeated = "a store is down", true
 	e.Connected, e.Readings[0].Shared, e.Readings[0].Saturated, e.Readings[0].Every = true, true, true, fsm.Duration(time.Minute)
@@ -59,18 +59,19 @@ func newestEvaluation() *fsm.Evaluation {
 	e.Shards, e.ShardLimit = fsm.RoutedShards{Keyspace: "rooms", Count: 64, Busiest: 7, Share: 0.75, FrozenOwners: 2}, fsm.LimitHotShard
 	e.Sticky, e.Idle, e.DeliveryTimeouts, e.EndedPeriod = true, 4, true, fsm.EndedPeriod{Policy: "night", Size: 5}
 	e.Limited = 58.5
+	e.Hash, e.NoneCompleted, e.Usual = "header:Tenant", true, fsm.Pace{Requests: 14, Seconds: 0.023, SlowedAt: 2}
 	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
 	e.Overload = fsm.Overload{
 		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,
 		Before: fsm.Throughput{Serving: 9, Rate: 10, Seconds: 11}, After: fsm.Throughput{Serving: 12, Rate: 13, Seconds: 14},
-		Failures: 15, RetryAt: 16, PerInstance: 17, Proportional: true, Distorted: true,
+		Failures: 15, RetryAt: 16, PerInstance: 17, Proportional: true, Distorted: true, InFlight: 18, GainSince: 19,
 	}
 	return e
 }
 
 func TestRoundKeepsEveryField(t *testing.T) {
 	want := newestEvaluation()
-	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0], want.Burst, want.Shards, want.Findings[0].Growth, want.Findings[0].Growth.Base} {
+	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0], want.Burst, want.Shards, want.Usual, want.Overload, want.Findings[0].Growth, want.Findings[0].Growth.Base} {
 		for field, v := range reflect.ValueOf(part).Fields() {
 			if v.IsZero() {
 				t.Errorf("newestEvaluation leaves %T.%s out", part, field.Name)
