@@ -7,9 +7,6 @@ package rpc
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -68,11 +65,8 @@ func (c Call[Request, Response]) Serve(server Server, handle func(context.Contex
 // Handler returns the handler that decodes a request, passes it to handle, and encodes the response.
 func (c Call[Request, Response]) Handler(handle func(context.Context, Request) (Response, error)) Handler {
 	return func(ctx context.Context, body []byte) ([]byte, error) {
-		request, err := decode[Request](body)
-		if err != nil && c.Malformed != nil {
-			return nil, c.Malformed(err)
-		}
-		if err != nil {
+		var request Request
+		if err := untyped(c).decodeRequest(body, &request); err != nil {
 			return nil, err
 		}
 
@@ -86,52 +80,17 @@ func (c Call[Request, Response]) Handler(handle func(context.Context, Request) (
 
 // Ask calls one node, which may be this one.
 func (c Call[Request, Response]) Ask(ctx context.Context, send Sender, node string, request Request) (response Response, err error) {
-	body, err := encode(request)
-	if err != nil {
-		return response, err
-	}
-
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	body, err = send(ctx, node, c.Name, body)
-	if err != nil {
-		return response, err
-	}
-	return decode[Response](body)
+	err = untyped(c).ask(ctx, send, node, request, &response)
+	return response, err
 }
 
 // AskAll calls every node that is not down, this one included. The calls run concurrently, so that a slow node does
 // not delay the others, but take gets one response at a time. The result joins the errors of the calls and of take.
 func (c Call[Request, Response]) AskAll(ctx context.Context, cluster Cluster, request Request, take func(node string, r Response) error) error {
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-
-	var (
-		mu       sync.Mutex
-		problems []error
-		wg       sync.WaitGroup
-		slots    = make(chan struct{}, MaxPulls)
-	)
-	for name, row := range cluster.State().Nodes.All() {
-		if row.State == fsm.NodeStateDown {
-			continue
-		}
-
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			response, err := c.Ask(ctx, cluster.Call, name, request)
-
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				err = take(name, response)
-			}
-			problems = append(problems, err)
-		})
-	}
-	wg.Wait()
-	return errors.Join(problems...)
+	newResponse := func() any { return new(Response) }
+	return untyped(c).askAll(ctx, cluster, request, newResponse, func(node string, response any) error {
+		return take(node, *response.(*Response))
+	})
 }
 
 // Gather calls every node that is not down, and returns the responses by node. A node whose call fails is left out.
@@ -142,38 +101,4 @@ func (c Call[Request, Response]) Gather(ctx context.Context, cluster Cluster, re
 		return nil
 	})
 	return responses
-}
-
-func (c Call[Request, Response]) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if c.Timeout == 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, c.Timeout)
-}
-
-func encode(value any) ([]byte, error) {
-	switch value := value.(type) {
-	case []byte:
-		return value, nil
-	case Text:
-		return []byte(value), nil
-	case None:
-		return nil, nil
-	case Done:
-		return []byte("null"), nil
-	}
-	return json.Marshal(value)
-}
-
-func decode[T any](body []byte) (value T, err error) {
-	switch target := any(&value).(type) {
-	case *[]byte:
-		*target = body
-	case *Text:
-		*target = Text(body)
-	case *None, *Done:
-	default:
-		err = json.Unmarshal(body, target)
-	}
-	return value, err
 }

@@ -6,7 +6,9 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/rpc"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // wantBytes sends a value as a request, has it returned as the response, and compares both bodies.
@@ -55,5 +57,28 @@ func TestMalformedRequestIsNotServed(t *testing.T) {
 	call.Malformed = func(error) error { return refusal }
 	if _, err := call.Handler(handle)(t.Context(), []byte("x")); !errors.Is(err, refusal) {
 		t.Errorf("got %v, want %v", err, refusal)
+	}
+}
+
+// mapCluster is a cluster whose nodes send fixed responses.
+type mapCluster struct {
+	*fsmtest.Cluster
+	responses map[string]string
+}
+
+func (c mapCluster) Call(_ context.Context, node, _ string, _ []byte) ([]byte, error) {
+	return []byte(c.responses[node]), nil
+}
+
+func TestGatherKeepsEachValidResponseApart(t *testing.T) {
+	cluster := mapCluster{fsmtest.New(), map[string]string{"n1": `{"a":1}`, "n2": `{"b":2}`, "n3": `{"c":`}}
+	for name := range cluster.responses {
+		cluster.Node(fsm.Node{Name: name})
+	}
+
+	got := rpc.Call[rpc.None, map[string]int]{Name: "counts"}.Gather(t.Context(), cluster, rpc.None{})
+	want := map[string]map[string]int{"n1": {"a": 1}, "n2": {"b": 2}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
