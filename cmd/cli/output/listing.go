@@ -16,7 +16,7 @@ import (
 // otherwise have a copy of its methods for each type of item.
 type listing struct {
 	rows     int
-	columns  []Column[int]
+	columns  []column[int]
 	name     func(row int) string
 	document func(row int) any
 }
@@ -83,7 +83,7 @@ func (p *Printer) writeNames(w io.Writer, names ...string) error {
 
 // writeTable implements [WriteTable].
 func (l *listing) writeTable(out *Printer, w io.Writer) error {
-	columns := slices.DeleteFunc(slices.Clone(l.columns), func(c Column[int]) bool {
+	columns := slices.DeleteFunc(slices.Clone(l.columns), func(c column[int]) bool {
 		return (c.Wide && out.Format != "wide") || (c.When != nil && !c.When()) || (c.IsOptional && l.isEmpty(c))
 	})
 
@@ -108,9 +108,9 @@ func (l *listing) writeTable(out *Printer, w io.Writer) error {
 }
 
 // isEmpty reports whether a column has nothing to show in any row.
-func (l *listing) isEmpty(c Column[int]) bool {
+func (l *listing) isEmpty(c column[int]) bool {
 	for row := range l.rows {
-		if c.Cell(&row) != "" {
+		if c.Cell(row) != "" {
 			return false
 		}
 	}
@@ -118,12 +118,12 @@ func (l *listing) isEmpty(c Column[int]) bool {
 }
 
 // cellText returns a cell, with its control characters escaped.
-func cellText(c Column[int], row int) string {
+func cellText(c column[int], row int) string {
 	if c.IsList {
-		return EscapeLines(c.Cell(&row))
+		return EscapeLines(c.Cell(row))
 	}
 	if c.IsOptional {
-		return Dash(EscapeField(c.Cell(&row)))
+		return Dash(EscapeField(c.Cell(row)))
 	}
-	return EscapeField(c.Cell(&row))
+	return EscapeField(c.Cell(row))
 }
