@@ -74,8 +74,10 @@ func (p Page) FirstKey() string {
 
 // ListPage responds with one page of the rows that pass keep and the label filter. seq yields the rows in the cursor's order,
 // and skip reports whether a key was on an earlier page. Both functions may be nil.
-func ListPage[T any](c *Call, p Page, seq iter.Seq2[string, *T], skip func(key string) bool, keep func(*T) bool) error {
-	out := client.List[*T]{Items: make([]*T, 0, min(p.Limit, limits.DefaultPage))}
+//
+// Row is a pointer type, so that all lists share one compiled copy of the function.
+func ListPage[Row any](c *Call, p Page, seq iter.Seq2[string, Row], skip func(key string) bool, keep func(Row) bool) error {
+	out := client.List[Row]{Items: make([]Row, 0, min(p.Limit, limits.DefaultPage))}
 	last := ""
 	for key, row := range seq {
 		if skip != nil && p.After != "" && skip(key) {
@@ -101,8 +103,8 @@ func ListPage[T any](c *Call, p Page, seq iter.Seq2[string, *T], skip func(key s
 func (p Page) Beyond() func(string) bool { return func(key string) bool { return key >= p.After } }
 
 // MapRows converts each row of a listing.
-func MapRows[A, B any](rows iter.Seq2[string, *A], change func(*A) *B) iter.Seq2[string, *B] {
-	return func(yield func(string, *B) bool) {
+func MapRows[A, B any](rows iter.Seq2[string, A], change func(A) B) iter.Seq2[string, B] {
+	return func(yield func(string, B) bool) {
 		for name, row := range rows {
 			if !yield(name, change(row)) {
 				return

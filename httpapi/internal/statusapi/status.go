@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -109,8 +110,10 @@ func (v *overview) troubledFirst[T any](kind string, rows []T, name func(T) stri
 		}
 	}
 
-	slices.SortStableFunc(rows, func(a, b T) int {
-		return cmp.Or(cmp.Compare(rank[name(a)], rank[name(b)]), cmp.Compare(name(a), name(b)))
+	// slices.SortStableFunc would add a copy of the algorithm to the binary for each type of row.
+	sort.SliceStable(rows, func(i, j int) bool {
+		a, b := name(rows[i]), name(rows[j])
+		return cmp.Or(cmp.Compare(rank[a], rank[b]), cmp.Compare(a, b)) < 0
 	})
 	return v.firstRows(rows)
 }
