@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/accessapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
@@ -120,12 +121,12 @@ func (t *topics) addKinds(cfg Config) {
 		TurnHistory: cfg.TurnHistory,
 	})
 	t.notifiers = notifierapi.New(notifierapi.Deps{Notifiers: cfg.Notifiers})
-	t.scaling = scalingapi.New(scalingapi.Deps{Metrics: cfg.Metrics, History: cfg.History, Forecast: cfg.Forecast, Actual: cfg.Actual})
+	t.scaling = scalingapi.New(scalingapi.Deps{Metrics: cfg.Metrics, History: cfg.History, Forecast: cfg.Forecast, Actual: cfg.Actual, Verdict: t.verdict})
 	t.secrets = secretapi.New(secretapi.Deps{Secrets: cfg.Secrets})
 	t.templates = templateapi.New(templateapi.Deps{Artifacts: cfg.Artifacts, Images: cfg.Images, AllowEnv: cfg.AllowEnv})
 	t.volumes = volumeapi.New(volumeapi.Deps{Volumes: cfg.Volumes})
 	t.groups = groupapi.New(groupapi.Deps{
-		Status: cfg.Status, Explain: explainOf(cfg), InspectImage: t.templates.InspectImage,
+		Status: cfg.Status, Explain: explainOf(cfg), Verdict: t.verdict, InspectImage: t.templates.InspectImage,
 		CheckSuppliedCertificate: t.secrets.CheckSuppliedCertificate, CheckAccessRules: t.secrets.CheckAccessRules,
 	})
 
@@ -142,6 +143,11 @@ func (t *topics) addKinds(cfg Config) {
 		t.secrets.Kind(),
 		t.volumes.Kind(),
 	)
+}
+
+// verdict forwards to the status topic, which is made after the topics that need it.
+func (t *topics) verdict(c *api.Call, s *fsm.State, group string) *client.Verdict {
+	return t.status.Verdict(c, s, group)
 }
 
 // routes returns the table of the whole API. Its order shows in the index at /, and in the hints for an unknown path.

@@ -27,11 +27,17 @@ func GroupVerbs(env *command.Env) []*cobra.Command {
 
 func groupWhy(env *command.Env) *cobra.Command {
 	var watch *bool
-	cmd := env.Verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
+	cmd := env.Verb("why NAME", "Explain a group's size, and why its requests are slow or fail", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			verdicts := verdictPrinter{out: env.Out, client: c}
 			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *client.Why) error {
-				if !env.Out.ForPeople() || len(why.Policies) > 0 || len(why.Blocked) > 0 {
-					return showWhy(env.Out, w, why, "")
+				if !env.Out.ForPeople() {
+					return env.Out.EncodeTo(w, why)
+				}
+
+				verdicts.print(ctx, w, why.Verdict)
+				if len(why.Policies) > 0 || len(why.Blocked) > 0 || why.Verdict.RulesOutCapacity() {
+					return showWhy(w, why, "")
 				}
 
 				g, err := c.GetGroup(ctx, why.Group)
@@ -39,9 +45,9 @@ func groupWhy(env *command.Env) *cobra.Command {
 					return err
 				}
 				if g.EveryNode {
-					return showWhy(env.Out, w, why, "")
+					return showWhy(w, why, "")
 				}
-				return showWhy(env.Out, w, why, autoscaleHint(g))
+				return showWhy(w, why, autoscaleHint(g))
 			})
 		})
 	watch = command.WatchFlag(cmd)
@@ -66,10 +72,7 @@ func autoscaleHint(g *fsm.Group) string {
 	return strings.Join(append(words, "--scale-on", metric), " ")
 }
 
-func showWhy(out *output.Printer, w io.Writer, why *client.Why, hint string) error {
-	if !out.ForPeople() {
-		return out.EncodeTo(w, why)
-	}
+func showWhy(w io.Writer, why *client.Why, hint string) error {
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	line := func(label, text string) { _, _ = output.Printf(table, "%s\t%s\n", label, text) }
 	_, _ = output.Printf(table, "%s\n", why.Summary)
@@ -90,6 +93,9 @@ func showWhy(out *output.Printer, w io.Writer, why *client.Why, hint string) err
 	}
 	for _, text := range why.Held {
 		line("  held", text)
+	}
+	if speed := healthySpeed(why.Verdict); speed != "" {
+		line("  responses", speed)
 	}
 	if len(why.Next) > 0 {
 		line("next", strings.Join(why.Next, "; "))

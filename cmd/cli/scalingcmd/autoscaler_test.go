@@ -1,13 +1,10 @@
 package scalingcmd_test
 
 import (
-	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/cmd/cli/scalingcmd"
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -19,10 +16,7 @@ func TestWhyNamesTheRequestsThatAreNotCounted(t *testing.T) {
 		"58 requests/s exceed a limit": summary + "\n  not counted   58 requests/s exceed a limit\n",
 	} {
 		var got strings.Builder
-		out := output.New(&got, io.Discard, func(string) string { return "" }, time.Now)
-		out.Format = "table"
-
-		err := scalingcmd.ShowWhy(out, &got, &client.Why{Why: fsm.Why{Summary: summary, NotCounted: notCounted}}, "")
+		err := scalingcmd.ShowWhy(&got, &client.Why{Why: fsm.Why{Summary: summary, NotCounted: notCounted}}, "")
 		if err != nil || got.String() != want {
 			t.Errorf("it prints %q, want %q; error: %v", got.String(), want, err)
 		}

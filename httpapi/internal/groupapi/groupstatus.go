@@ -31,7 +31,7 @@ func (h *Handlers) groupStatus(c *api.Call) error {
 		st.Explanation += "; " + reasons
 	}
 	if held, isHeld := shortfall.Of(s, g, c.Cluster().Now()); isHeld {
-		st.Explanation += "; " + held.String()
+		st.Explanation += "; " + held.Given(h.deps.Verdict(c, s, g.Name)).String()
 	}
 	for _, last := range SizeChanges(s, g, 1, nil) {
 		st.LastChange = &last

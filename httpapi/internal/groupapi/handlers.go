@@ -14,6 +14,8 @@ type Deps struct {
 	Status func() client.ClusterStatus
 	// Explain describes why a group is as it is, or returns "".
 	Explain func(group string) string
+	// Verdict returns the verdict on a group, or nil. It may wait briefly for other nodes.
+	Verdict func(c *api.Call, s *fsm.State, group string) *client.Verdict
 	// CheckSuppliedCertificate and CheckAccessRules refuse a group whose secrets are not usable.
 	CheckSuppliedCertificate, CheckAccessRules func(*api.Call, *fsm.Group) error
 	// InspectImage reports on the image that a group runs with a template.

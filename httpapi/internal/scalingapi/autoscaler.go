@@ -19,8 +19,8 @@ var suspensionTarget = &api.Target{Table: fsm.TableSuspensions, Key: policyKey}
 func (h *Handlers) AutoscalerRoutes() []*api.Route {
 	const tag, group = "policies", "/v1/groups/{group}"
 	list := []*api.Route{
-		{ID: "get-why", Method: http.MethodGet, Path: group + "/why", Tag: "why", Summary: "Explain a group's size and what would change it",
-			Access: api.Viewer, Read: true, Answer: fsm.Why{}, Handle: h.getWhy},
+		{ID: "get-why", Method: http.MethodGet, Path: group + "/why", Tag: "why", Summary: "Explain a group's size, and why its requests are slow or fail",
+			Access: api.Viewer, Read: true, Answer: client.Why{}, Handle: h.getWhy},
 		{ID: "list-suspensions", Method: http.MethodGet, Path: "/v1/autoscaler/suspensions", Tag: tag, Summary: "List active suspensions",
 			Access: api.Viewer, Read: true, Paged: true, Answer: client.List[fsm.Suspension]{}, Handle: listSuspensions},
 	}
@@ -54,9 +54,9 @@ func (h *Handlers) getWhy(c *api.Call) error {
 		}
 	}
 
-	why := policy.Explain(g.Name, b, shadows, now)
+	why := client.Why{Why: policy.Explain(g.Name, b, shadows, now), Verdict: h.deps.Verdict(c, s, g.Name)}
 	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsPinned { // Explain has named that limit with its remedy
-		why.Held = append(why.Held, held.String())
+		why.Held = append(why.Held, held.Given(why.Verdict).String())
 	}
 	if g.EveryNode {
 		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, format.Count(g.Desired, "instance"))
@@ -66,7 +66,7 @@ func (h *Handlers) getWhy(c *api.Call) error {
 		if err != nil {
 			return err
 		}
-		policy.ExplainActual(&why, actual, now)
+		policy.ExplainActual(&why.Why, actual, now)
 	}
 	return c.JSON(http.StatusOK, why)
 }

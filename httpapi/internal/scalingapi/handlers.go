@@ -15,6 +15,9 @@ import (
 
 // Deps lists everything that the handlers need besides the request.
 type Deps struct {
+	// Verdict returns the verdict on a group, or nil. It may wait briefly for other nodes.
+	Verdict func(c *api.Call, s *fsm.State, group string) *client.Verdict
+
 	// All of these may be nil.
 	Metrics MetricsSink
 	History History

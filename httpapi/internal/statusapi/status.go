@@ -36,10 +36,7 @@ func (h *Handlers) getStatus(c *api.Call) error {
 	}
 
 	evidence := h.deps.Evidence(c.Ctx)
-	in := diagnosis.Input{
-		Node: c.Node(), State: s, Now: c.Cluster().Now(), Age: c.Stale, Cluster: cluster, Evidence: evidence,
-		IsForAdmin: c.HasRole(api.Admin), MayNameKeys: c.HasRole(api.Admin),
-	}
+	in := inputOf(c, s, cluster, evidence)
 	result := diagnosis.Diagnose(in)
 
 	v := &overview{

@@ -16,6 +16,7 @@ import { modeOf } from './policies.js'
 import { changesOf, chosenRange, historyOf, rangeButtons } from './ranges.js'
 import { showsFailure } from './rollout.js'
 import { hrefOf, instanceLink, itemsOf, living, lookOf, pagedTable, pathOf, versionName } from './shared.js'
+import { verdict } from './verdict.js'
 
 const SIZE_HEIGHT = 148
 const LONGEST_STEP = 15_000 // between two counts of healthy instances, while the node runs
@@ -33,6 +34,7 @@ export function size(g, draw) {
   const list = h('section', { key: 'instances' }, h('h2', null, 'Instances'), instances(g))
   return [
     tally(g, state).healthy < wanted(g) && !showsFailure(g) && failureOf(g, g),
+    verdict(read(pathOf(g, 'why')).value?.verdict),
     explains(g, at) ? [h('div', { key: 'why', class: 'split' }, graphs, reasons(g, at, chosen)), list]
       : [list, h('div', { key: 'charts' }, h('h2', null, 'History'), graphs)],
     h('section', { key: 'story' }, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),

@@ -1,0 +1,201 @@
+package scalingcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli/logs"
+	"github.com/pacelinehq/paceline/cmd/cli/output"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+const (
+	// The most rows that `group why` prints of each sort. -o json has all of them.
+	maxTotalRows, maxNamedRows, maxPeerRows, maxLimitRows = 12, 5, 3, 5
+	// nearShare is the share of a limit from which a resource is shown, even if its use does not rise.
+	nearShare = 0.9
+	// logsEvery is how often a watch reads the logs at most.
+	logsEvery = 10 * time.Second
+)
+
+// verdictPrinter prints what is wrong with a group's requests and resources.
+type verdictPrinter struct {
+	out    *output.Printer
+	client *client.Client
+
+	line       *logs.FrequentLine
+	lineReadAt time.Time
+}
+
+// print writes nothing for a healthy group, or if the node has sent no verdict.
+func (p *verdictPrinter) print(ctx context.Context, w io.Writer, v *client.Verdict) {
+	if v == nil {
+		return
+	}
+	near := nearLimits(v)
+	if v.Symptom == "" && len(near) == 0 {
+		return
+	}
+
+	if time.Since(p.lineReadAt) >= logsEvery {
+		p.line = logs.ReadFrequentLine(ctx, p.client, suspects(v, near), v.Since)
+		p.lineReadAt = time.Now()
+	}
+
+	lines := [][2]string{{"symptom", v.Symptom}, {"since", p.out.Moment(v.Since)}, {"cause", v.Cause}, {"hint", v.Hint}}
+	for _, r := range near {
+		lines = append(lines, [2]string{"limit", describeUse(r)})
+	}
+	if p.line != nil {
+		lines = append(lines, [2]string{"log", p.line.String()})
+	}
+	_, _ = fmt.Fprintln(w, output.Labeled(len("symptom  "), lines))
+
+	if v.Symptom != "" {
+		printRows(w, shownRows(v))
+	}
+}
+
+// nearLimits returns the first few resources that are almost used up, or will be soon. Busy CPUs count only beside a symptom.
+func nearLimits(v *client.Verdict) (near []client.ResourceUse) {
+	for _, r := range v.Resources {
+		isNear := r.FullInSeconds > 0 || (r.Limit > 0 && float64(r.Used) >= nearShare*float64(r.Limit))
+		isHarmless := r.Resource == client.ResourceCPU && v.Symptom == ""
+		if isNear && !isHarmless && len(near) < maxLimitRows {
+			near = append(near, r)
+		}
+	}
+	return near
+}
+
+func describeUse(r client.ResourceUse) string {
+	user := "a machine"
+	if r.Instance != "" {
+		user = "instance " + output.ShortID(r.Instance)
+	}
+
+	var text string
+	switch r.Resource {
+	case client.ResourceCPU:
+		text = fmt.Sprintf("%s uses %d%% of its CPU", user, r.Used)
+	case client.ResourceMemory, client.ResourceDisk:
+		text = fmt.Sprintf("%s uses %s of its %s of %s", user, format.Bytes(r.Used), format.Bytes(r.Limit), r.Resource)
+	default:
+		text = fmt.Sprintf("%s uses %d of its %d %s", user, r.Used, r.Limit, r.Resource)
+	}
+
+	if r.FullInSeconds > 0 {
+		text += ", and will reach that limit in about " + format.Age(time.Duration(r.FullInSeconds)*time.Second)
+	}
+	return text
+}
+
+// suspects lists the instances whose logs may show the cause, the most likely first.
+func suspects(v *client.Verdict, near []client.ResourceUse) (ids []string) {
+	add := func(id string) {
+		if id != "" && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+
+	for _, id := range v.Instances {
+		add(id)
+	}
+	for _, r := range near {
+		add(r.Instance)
+	}
+	if v.Symptom == "" {
+		return ids
+	}
+
+	for _, r := range v.Rows {
+		if r.Errors > 0 {
+			add(r.Instance)
+		}
+	}
+	for _, r := range v.Rows {
+		add(r.Instance)
+	}
+	for _, r := range v.Resources { // an instance whose requests all hang may have no row
+		add(r.Instance)
+	}
+	return ids
+}
+
+// shownRows returns the group's totals and stages, the instances that differ, and a few of their peers.
+func shownRows(v *client.Verdict) (rows []client.VerdictRow) {
+	add := func(most int, isWanted func(instance string) bool) {
+		end := len(rows) + most
+		for _, r := range v.Rows {
+			if len(rows) < end && isWanted(r.Instance) {
+				rows = append(rows, r)
+			}
+		}
+	}
+
+	add(maxTotalRows, func(id string) bool { return id == "" })
+	for _, named := range v.Instances[:min(len(v.Instances), maxNamedRows)] {
+		add(1, func(id string) bool { return id == named })
+	}
+	add(maxPeerRows, func(id string) bool { return id != "" && !slices.Contains(v.Instances, id) })
+	return rows
+}
+
+func printRows(w io.Writer, rows []client.VerdictRow) {
+	if len(rows) == 0 {
+		return
+	}
+
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	_, _ = io.WriteString(table, "LAST MINUTE\tCOUNT\tERRORS\tTYPICAL\tUSUAL\n")
+	for _, r := range rows {
+		_, _ = output.Printf(table, "%s\t%d\t%d\t%s\t%s\n", describeWork(r), r.Count, r.Errors, millis(r.TypicalMs), millis(r.UsualMs))
+	}
+	_ = table.Flush() // w is a buffer
+	_, _ = fmt.Fprintln(w)
+}
+
+func describeWork(r client.VerdictRow) string {
+	if r.Instance != "" {
+		return fmt.Sprintf("instance %s on %s", output.ShortID(r.Instance), r.Node)
+	}
+	return strings.TrimSuffix(r.Kind+": "+r.Stage, ": ")
+}
+
+// healthySpeed describes the response time of a group without a symptom; "" if it is unknown.
+func healthySpeed(v *client.Verdict) string {
+	if v == nil || v.Symptom != "" {
+		return ""
+	}
+
+	for _, r := range v.Rows {
+		isWhole := r.Kind == "request" && r.Stage == "" && r.Instance == ""
+		switch {
+		case !isWhole || r.TypicalMs == 0:
+		case r.UsualMs == 0:
+			return "typically " + millis(r.TypicalMs)
+		default:
+			return "typically " + millis(r.TypicalMs) + " now, and usually " + millis(r.UsualMs)
+		}
+	}
+	return ""
+}
+
+// millis formats a time with two or three digits; a dash if it is unknown.
+func millis(ms float64) string {
+	switch {
+	case ms == 0:
+		return "-"
+	case ms < 10:
+		return fmt.Sprintf("%.1fms", ms)
+	case ms < 1000:
+		return fmt.Sprintf("%.0fms", ms)
+	}
+	return fmt.Sprintf("%.1fs", ms/1000)
+}

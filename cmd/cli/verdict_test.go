@@ -1,0 +1,96 @@
+package cli_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cmd/cli"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// serveVerdict serves the group web, which is at its maximum and has no policy. Only the log of the instance web-07 may be read.
+func serveVerdict(t *testing.T, v *client.Verdict) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch r.URL.Path {
+		case "/v1/groups/web/why":
+			_ = json.NewEncoder(w).Encode(client.Why{Why: fsm.Why{Group: "web", Summary: "web stays"}, Verdict: v})
+		case "/v1/groups/web":
+			_ = json.NewEncoder(w).Encode(fsm.Group{Name: "web", MinSize: 2, MaxSize: 2})
+		case "/v1/instances/web-07/logs":
+			_, _ = io.WriteString(w, strings.Repeat("- Too many open files\n", 3))
+		default:
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestWhyShowsTheVerdict(t *testing.T) {
+	const advice = "paceline group update web --max 10 --scale-on cpu=60\n"
+	rows := []client.VerdictRow{
+		{Kind: "request", Count: 900, Errors: 4, TypicalMs: 23.4, UsualMs: 2.04},
+		{Kind: "alarm", Stage: "commit", Count: 7, TypicalMs: 1250},
+	}
+	for k := range 50 {
+		rows = append(rows, client.VerdictRow{Kind: "request", Instance: fmt.Sprintf("web-%02d", k), Node: "n1", Count: 18})
+	}
+	calm := []client.ResourceUse{
+		{Instance: "web-01", Resource: client.ResourceCPU, Used: 99, Limit: 100},
+		{Instance: "web-01", Resource: client.ResourceMemory, Used: 1 << 20, Limit: 1 << 30},
+	}
+	leak := []client.ResourceUse{{Instance: "web-07", Resource: client.ResourceDescriptors, Used: 600, Limit: 1024, FullInSeconds: 200}}
+
+	for name, c := range map[string]struct {
+		verdict *client.Verdict
+		want    string
+	}{
+		"a node without verdicts": {nil, "web stays\nhint   " + advice},
+		"a healthy group": {&client.Verdict{Rows: rows, Resources: calm}, `web stays
+  responses   typically 23ms now, and usually 2.0ms
+hint          ` + advice},
+		"a leak": {&client.Verdict{Resources: leak}, `limit    instance web-07 uses 600 of its 1024 file descriptors, and will reach that limit in about 3m
+log      3 times: Too many open files
+
+web stays
+hint   ` + advice},
+		"more load": {&client.Verdict{Symptom: "requests wait", Place: client.PlaceLoad, CapacityHelps: true, Resources: calm}, `symptom  requests wait
+limit    instance web-01 uses 99% of its CPU
+
+web stays
+hint   ` + advice},
+		"a slow instance": {
+			&client.Verdict{Symptom: "slow", Place: client.PlaceInstance, Cause: "one\ninstance", Hint: "replace it", Instances: []string{"web-07"}, Rows: rows},
+			`symptom  slow
+cause    one\ninstance
+hint     replace it
+log      3 times: Too many open files
+
+LAST MINUTE             COUNT   ERRORS   TYPICAL   USUAL
+request                 900     4        23ms      2.0ms
+alarm: commit           7       0        1.2s      -
+instance web-07 on n1   18      0        -         -
+instance web-00 on n1   18      0        -         -
+instance web-01 on n1   18      0        -         -
+instance web-02 on n1   18      0        -         -
+
+web stays
+`},
+	} {
+		env := map[string]string{"PACELINE_ENDPOINTS": serveVerdict(t, c.verdict), "PACELINE_LOGIN_FILE": filepath.Join(t.TempDir(), "login.json")}
+		var got strings.Builder
+		root := cli.New(cli.Options{In: strings.NewReader(""), Out: &got, Err: &got, Env: func(name string) string { return env[name] }})
+
+		if code := cli.Run(t.Context(), root, []string{"group", "why", "web"}); code != 0 || got.String() != c.want {
+			t.Errorf("%s: it exits with %d, and prints\n%s\nwant\n%s", name, code, got.String(), c.want)
+		}
+	}
+}
