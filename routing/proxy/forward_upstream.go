@@ -32,8 +32,12 @@ import (
 type upstream struct {
 	fsm.Endpoint
 	*instance
-	pool fsm.Pool
+	pool         fsm.Pool
+	avoidedUntil time.Time // see [fsm.State.Avoidances]
 }
+
+// isAvoided reports whether the instance is too slow for new sessions. now is the cluster's time, [env.sessionTime].
+func (u *upstream) isAvoided(now time.Time) bool { return now.Before(u.avoidedUntil) }
 
 // claim counts a request as in flight at an instance that the balancer has not picked, and returns it.
 func (u *upstream) claim() *upstream {

@@ -323,7 +323,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 // findUpstreams fills t.all with the group's instances. It returns those that are healthy
 // and not ejected, and all that do not drain.
 func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady []*upstream) {
-	now := p.clock.Now()
+	now, avoidances := p.clock.Now(), s.Avoidances(t.group)
 	for _, i := range p.instancesOf(s, t.group) {
 		e, ok := i.Endpoint()
 		if !ok {
@@ -333,12 +333,12 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 		if before != nil {
 			u = before.all[e.Instance]
 		}
-		switch pool := t.split.PoolOf(i); {
+		switch pool, avoidedUntil := t.split.PoolOf(i), avoidances[i.ID]; {
 		case u == nil || u.Incarnation != e.Incarnation || u.Address != e.Address:
-			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, node: e.Node, hasTurns: i.Turns, handles: strings.Fields(i.Handles), suspect: make(chan struct{}, 1), dialled: p.dialled, allIdle: &p.idle, cfg: &p.cfg}, pool}
+			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, node: e.Node, hasTurns: i.Turns, handles: strings.Fields(i.Handles), suspect: make(chan struct{}, 1), dialled: p.dialled, allIdle: &p.idle, cfg: &p.cfg}, pool, avoidedUntil}
 			u.turnSecret = s.TurnSecretOf(i)
-		case u.Endpoint != e || u.pool != pool:
-			u = &upstream{e, u.instance, pool}
+		case u.Endpoint != e || u.pool != pool || !u.avoidedUntil.Equal(avoidedUntil):
+			u = &upstream{e, u.instance, pool, avoidedUntil}
 		}
 		switch {
 		case u.since != 0 || e.Health != fsm.Healthy:

@@ -30,16 +30,16 @@ func (c *comparedVersions) checksum(key *[16]byte) uint16 {
 	return uint16(xxh3.HashSeed(key[:randomKeyBytes], c.enrolled))
 }
 
-// enrollSession marks the random key of a new session, and returns its instance. It returns nil and leaves the key alone
+// enrollSession marks the random key of a new session, and reports whether it did. It leaves the key alone
 // unless both versions get new sessions.
-func (t *target) enrollSession(key *[16]byte) *upstream {
+func (t *target) enrollSession(key *[16]byte) bool {
 	c := t.compared
 	if c == nil || !c.hasBoth || t.split.IsJudged() {
-		return nil
+		return false
 	}
 
 	binary.BigEndian.PutUint16(key[randomKeyBytes:], c.checksum(key))
-	return t.hashed(*key, t.split.Main())
+	return true
 }
 
 // affinityOf returns how a request is tied to its instance, and the hash of its session or client.

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -156,10 +157,11 @@ func (s *sessionState) instance(hasFailed bool) *upstream {
 	}
 	u := s.instanceOfCookie()
 	switch {
-	case hasFailed && (!s.placed || s.ticket.Provisional):
+	case hasFailed && (!s.placed || s.isNew):
 		return nil
+	case hasFailed && s.ticket.Provisional:
+		return s.standIn(u)
 	case hasFailed:
-		return s.successor(u)
 	case u == nil || s.ticket.Provisional || s.cookieDue() && !s.refresh(u):
 		return s.assign()
 	case !s.k.isTurnedAway(u):
@@ -168,8 +170,16 @@ func (s *sessionState) instance(hasFailed bool) *upstream {
 	if next := s.successor(u); next != nil {
 		return next
 	}
-	// It keeps the session. Until it is back the same one answers for it, whichever proxy is asked.
-	return s.k.t.hashed(s.ticket.Session, s.k.t.split.Main())
+	return s.standIn(u)
+}
+
+// standIn returns the instance that responds for a session's own until that is back, or nil if none is left to try. It is
+// the same for a retry and for later requests, at every proxy, whether or not that has ejected the session's own instance.
+func (s *sessionState) standIn(own *upstream) *upstream {
+	k := s.k
+	return k.t.hashed(s.ticket.Session, k.t.split.Main(), func(u *upstream) bool {
+		return u.is(own) || slices.ContainsFunc(k.ask.Tried, func(n int32) bool { return k.t.ups[n] == u })
+	})
 }
 
 // successor returns the instance to which the cluster moves a session whose own instance does not
@@ -294,7 +304,7 @@ func (s *sessionState) provisional(err error) *upstream {
 func (s *sessionState) placeLocally(ttl uint32) *upstream {
 	u := s.instanceOfCookie()
 	if u == nil { // it has no place yet
-		u = s.k.t.hashed(s.ticket.Session, s.k.t.poolFor(s.placementPoint(), s.placed))
+		u = s.hashedPlace(s.k.t.poolFor(s.placementPoint(), s.placed))
 	}
 	if u == nil {
 		return nil
@@ -322,10 +332,23 @@ func (s *sessionState) placementPoint() uint64 {
 	return s.k.splitPoint()
 }
 
-// hashed returns the instance that every proxy picks for a session that cannot go to
-// its own, of those that get the requests for a pool.
-func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
-	return affinity.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
+// hashedPlace returns the instance at which a proxy places the session by itself. That is an avoided one only if there is no other.
+func (s *sessionState) hashedPlace(want fsm.Pool) *upstream {
+	t, now := s.k.t, s.k.p.sessionTime()
+	if u := t.hashed(s.ticket.Session, want, func(u *upstream) bool { return u.isAvoided(now) }); u != nil {
+		return u
+	}
+	return t.hashed(s.ticket.Session, want, func(*upstream) bool { return false })
+}
+
+// hashed returns the instance that every proxy picks for a session, of those that get the requests for a pool and are not
+// skipped, or nil.
+func (t *target) hashed(key [16]byte, want fsm.Pool, isSkipped func(*upstream) bool) *upstream {
+	ups := t.order[want][0].ups
+	if slices.ContainsFunc(ups, isSkipped) {
+		ups = slices.DeleteFunc(slices.Clone(ups), isSkipped)
+	}
+	return affinity.Rendezvous(key, ups, func(u *upstream) string { return u.Instance })
 }
 
 var errNoQuorum = errors.New("cannot assign a new session: the cluster has no quorum")

@@ -85,11 +85,11 @@ func (k *picker) firstChoice() *upstream {
 // propose returns the instance for a new sticky session, or nil to leave the choice to the cluster.
 func (s *sessionState) propose() *upstream {
 	t := s.k.t
-	if u := t.enrollSession(&s.ticket.Session); u != nil {
-		return u
+	if t.enrollSession(&s.ticket.Session) {
+		return s.hashedPlace(t.split.Main())
 	}
 	if until := t.spreadUntil.Load(); until != 0 && int64(s.k.now()) < until {
-		return t.hashed(s.ticket.Session, t.poolFor(s.placementPoint(), false))
+		return s.hashedPlace(t.poolFor(s.placementPoint(), false))
 	}
 	return nil
 }
