@@ -3,6 +3,7 @@
 package ownership
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -33,7 +34,7 @@ const (
 
 // waivable lists the reasons that are waived if they would leave no instance to accept shards. Each is tried on the
 // result of those before it, so the last one is the first to be waived.
-var waivable = []Reason{Rollout, Cold, RecentOutage}
+var waivable = []Reason{Rollout, Cold, RecentOutage, Slow}
 
 // Decide returns the standing of each instance of the group that owns a keyspace.
 func Decide(f Facts) *Decision {
@@ -91,6 +92,8 @@ func (d *decider) judge(m Member) Standing {
 		return Standing{Role: Keeps, Reason: Rollout}
 	case d.enforces[RecentOutage] && !m.HoldEnd.IsZero() && d.hasStandIn(m):
 		return Standing{Role: Keeps, Reason: RecentOutage, Until: m.HoldEnd}
+	case d.enforces[Slow] && !m.AvoidanceEnd.IsZero() && d.hasFasterPeer(m):
+		return Standing{Role: Keeps, Reason: Slow, Until: m.AvoidanceEnd}
 	}
 	return Standing{Role: Accepts}
 }
@@ -134,6 +137,7 @@ func (d *decider) findMembers() {
 		owned[shard.Owner] = append(owned[shard.Owner], n)
 	}
 
+	avoidances := d.State.Avoidances(d.Keyspace.Owners)
 	for id, i := range d.State.InstancesOf(d.Keyspace.Owners) {
 		if i.State.Terminal() {
 			continue
@@ -143,9 +147,20 @@ func (d *decider) findMembers() {
 		m.HoldEnd = d.holdEnd(m)
 		m.LoadEnd = d.loadEnd(m)
 		m.HasTrialShard = d.hasTrialShard(m)
+		if d.Now.Before(avoidances[id]) {
+			m.AvoidanceEnd = avoidances[id]
+		}
 		d.index[id] = len(d.members)
 		d.members = append(d.members, m)
 	}
+}
+
+// hasFasterPeer reports whether another instance can take the shards that would go to a slow one. A rollout that compares
+// two versions needs an owner of each.
+func (d *decider) hasFasterPeer(m Member) bool {
+	return slices.ContainsFunc(accepting(d.Standings), func(o Member) bool {
+		return o.AvoidanceEnd.IsZero() && (!d.comparesVersions || o.Release() == m.Release())
+	})
 }
 
 func (d *decider) judgeAll() []Standing {

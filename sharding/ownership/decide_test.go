@@ -87,6 +87,8 @@ func (s *scene) do(verb, arg string) {
 	case "outage": // one that has just ended
 		s.do("cut", arg)
 		s.Must(fsm.RecordOutages{Term: fsmtest.Term, End: []string{arg}})
+	case "slow":
+		s.Must(fsm.AvoidInstances{Term: fsmtest.Term, Begin: []string{arg}})
 	case "stop":
 		s.Must(fsm.NodeStopping{Node: arg, Incarnation: 1})
 	case "deploy": // a new version, with one instance
@@ -146,10 +148,13 @@ func TestDecide(t *testing.T) {
 		{"unhealthy a, outage a", "a", ownership.Keeps, ownership.Unhealthy, 0, 0},
 		{"deploy c, hand-back d, outage c", "c", ownership.Keeps, ownership.Rollout, 0, 0},
 		{"outage a", "a", ownership.Keeps, ownership.RecentOutage, hold, hold},
+		{"start c, pass c, slow a, outage a", "a", ownership.Keeps, ownership.RecentOutage, hold, hold},
+		{"start c, pass c, slow a", "a", ownership.Keeps, ownership.Slow, fsm.AvoidFor, fsm.AvoidFor},
 
 		// Standings that end by themselves.
 		{"outage a, outage a", "a", ownership.Keeps, ownership.RecentOutage, 2 * hold, 2 * hold},
 		{"outage a, wait 30s", "a", ownership.Accepts, "", 0, 0},
+		{"start c, pass c, slow a, wait 3m", "a", ownership.Accepts, "", 0, 0},
 		{"cold a", "a", ownership.Loads, ownership.Cold, shardWait, shardWait},
 		{"cold a, wait 40s", "a", ownership.KeepsPinned, ownership.Cold, 0, 0},
 		{"cold a, wait 40s, elect", "a", ownership.Loads, ownership.Cold, shardWait, shardWait},
@@ -164,6 +169,10 @@ func TestDecide(t *testing.T) {
 		{"start c, pass c, outage a, outage b, outage c", "a", ownership.Accepts, "", 0, hold},
 		{"start c, pass c, outage a, outage b, outage c", "c", ownership.Keeps, ownership.RecentOutage, hold, hold},
 		{"deploy c, outage c", "c", ownership.Accepts, "", 0, hold},
+		{"start c, pass c, slow a, crash c", "a", ownership.Accepts, "", 0, 0},
+		{"start c, pass c, slow a, cut b, cut c", "a", ownership.Accepts, "", 0, 0},
+		{"start c, pass c, slow a, outage b, outage c", "a", ownership.Accepts, "", 0, hold},
+		{"deploy c, slow c", "c", ownership.Accepts, "", 0, 0},
 	} {
 		t.Run(tt.story+": "+tt.of, func(t *testing.T) {
 			s := newScene()
@@ -193,6 +202,7 @@ func TestExplain(t *testing.T) {
 		"unhealthy a":               "",
 		"start c, cut c":            "1 instance without durable keys while the leader cannot reach node n1",
 		"start c, pass c, outage c": "1 instance without durable keys for another 30s, because the leader could not reach node n1",
+		"start c, pass c, slow b":   "no new shards for 1 instance on node n2: it is far slower than its peers",
 		"start c, stop n1":          "no new shards for 2 instances on node n1: its node, which serves its storage, is stopping",
 	} {
 		s := newScene()

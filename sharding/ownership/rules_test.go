@@ -21,10 +21,13 @@ var rules = []fsmtest.Rule{
 	{Name: "unhealthy owner", File: "decide.go", With: "case m.Health != fsm.Healthy:", Without: "case false:"},
 	{Name: "rolled back", File: "decide.go", With: "d.rolloutRoles[m.ID] == shardtrial.Keeps", Without: "false"},
 	{Name: "on hold", File: "decide.go", With: "!m.HoldEnd.IsZero()", Without: "false"},
+	{Name: "slow", File: "decide.go", With: "!m.AvoidanceEnd.IsZero()", Without: "false"},
 
 	{Name: "somebody must accept", File: "decide.go", With: "len(accepting(stricter)) > 0", Without: "true"},
 	{Name: "cold is waived before a rollout", File: "decide.go", With: "{Rollout, Cold,", Without: "{Cold, Rollout,"},
-	{Name: "a hold is waived before cold", File: "decide.go", With: "Cold, RecentOutage}", Without: "RecentOutage, Cold}"},
+	{Name: "a hold is waived before cold", File: "decide.go", With: "Cold, RecentOutage,", Without: "RecentOutage, Cold,"},
+	{Name: "slow is waived before a hold", File: "decide.go", With: "RecentOutage, Slow}", Without: "Slow, RecentOutage}"},
+	{Name: "a slow instance needs a faster peer", File: "decide.go", With: " && d.hasFasterPeer(m)", Without: ""},
 	{Name: "a hold needs a stand-in", File: "decide.go", With: " && d.hasStandIn(m)", Without: ""},
 }
 

@@ -40,6 +40,7 @@ const (
 	Rollout      Reason = "a rollout moves the shards to another version"
 	Cold         Reason = "it fails its traffic check"
 	RecentOutage Reason = "the leader could not reach its node a short time ago"
+	Slow         Reason = "it is far slower than its peers"
 )
 
 // Standing is the decision on one instance.
@@ -59,6 +60,8 @@ type Member struct {
 	Shards []int
 	// HoldEnd is when the hold after its last outage ends. It is zero unless that is in the future.
 	HoldEnd time.Time
+	// AvoidanceEnd is when a slow instance is tried again. It is zero unless that is in the future.
+	AvoidanceEnd time.Time
 	// LoadEnd is when an owner that fails its traffic check has had the usual time to load its shards.
 	LoadEnd time.Time
 	// HasTrialShard is set if it has exactly one shard, and has not passed its traffic check since before it got that.
