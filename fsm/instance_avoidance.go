@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/pacelinehq/paceline/fsm/frozen"
 )
 
 // An instance that is far slower than its peers is avoided: it gets no new sticky sessions or shards, and keeps its own.
@@ -80,23 +78,42 @@ func (c AvoidInstances) Apply(tx *Tx) (any, error) {
 	now := tx.Meta.Time
 	for _, id := range c.End {
 		if i, exists := tx.Instances.Get(id); exists && i.IsAvoided(now) {
-			tx.avoidUntil(i, now, ActivityNotAvoided, "gets new sticky sessions and shards again: "+c.Cause)
+			tx.recordAvoidance(i, ActivityNotAvoided, "gets new sticky sessions and shards again: "+c.Cause)
+			tx.edit(&tx.State.Instances, i, func(i *Instance) { i.AvoidedUntil = now })
 		}
 	}
 
 	for _, id := range c.Begin {
-		if i, exists := tx.Instances.Get(id); exists && i.CanBeAvoided(now) {
-			cause := frozen.Sprintf("is far slower than its peers, and gets no new sticky sessions or shards for %d minutes", int(AvoidFor.Minutes()))
-			tx.avoidUntil(i, now.Add(AvoidFor), ActivityAvoided, cause)
+		i, exists := tx.Instances.Get(id)
+		if !exists || !i.CanBeAvoided(now) {
+			continue
 		}
+
+		if !tx.isStillSlow(i) {
+			tx.recordAvoidance(i, ActivityAvoided, "is far slower than its peers; it gets no new sticky sessions or shards, but is tried again every few minutes")
+		}
+		tx.edit(&tx.State.Instances, i, func(i *Instance) { i.AvoidedUntil = now.Add(AvoidFor) })
 	}
 	return nil, nil
 }
 
-// avoidUntil sets an instance's mark, and records an activity whose cause continues a sentence about the instance.
-func (tx *Tx) avoidUntil(i *Instance, until time.Time, activity, predicate string) {
-	tx.edit(&tx.State.Instances, i, func(i *Instance) { i.AvoidedUntil = until })
+// isStillSlow reports whether an instance's last avoidance has just expired, and the history says that it is avoided.
+// To record each repetition would push everything else out of the history within hours.
+func (tx *Tx) isStillSlow(i *Instance) bool {
+	if tx.Meta.Time.Sub(i.AvoidedUntil) > AvoidFor {
+		return false
+	}
 
-	cause := "the instance on node " + i.Node + " " + predicate
+	for _, a := range tx.Activities.Backward(i.Group + "/") {
+		if (a.Type == ActivityAvoided || a.Type == ActivityNotAvoided) && slices.Contains(a.Instances, i.ID) {
+			return a.Type == ActivityAvoided
+		}
+	}
+	return false
+}
+
+// recordAvoidance records an activity. predicate continues a sentence about the instance.
+func (tx *Tx) recordAvoidance(i *Instance, activity, predicate string) {
+	cause := "instance " + i.ID + " on node " + i.Node + " " + predicate
 	tx.record(i.Group, Activity{Type: activity, Count: 1, Instances: []string{i.ID}, Cause: cause})
 }

@@ -1,9 +1,9 @@
 package fsm_test
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -136,21 +136,32 @@ func TestAnAvoidanceSurvivesASnapshotAndARestore(t *testing.T) {
 	}
 }
 
-func TestAnAvoidanceIsRecordedAndReachesTheProxies(t *testing.T) {
+func TestTheHistoryOmitsRepeatedAvoidances(t *testing.T) {
+	f := newSlowFleet(3)
+	avoidAfter := func(d time.Duration) {
+		f.now = f.now.Add(d)
+		f.avoid("i0")
+	}
+	avoidAfter(0)
+	avoidAfter(fsm.AvoidFor + fsm.TryFor)
+	f.Must(fsm.AvoidInstances{Term: fsmtest.Term, End: []string{"i0", "i1"}})
+	avoidAfter(fsm.TryFor)
+	avoidAfter(time.Hour)
+
+	var got []string
+	for _, a := range f.State().Activities.Backward("web/") {
+		if strings.HasSuffix(a.Type, "avoided") {
+			got = append(got, fmt.Sprint(a.Type, " after ", a.At.Sub(start)))
+		}
+	}
+	if want := []string{"avoided after 1h5m0s", "avoided after 5m0s", "not_avoided after 4m0s", "avoided after 0s"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAnAvoidanceIsFencedAndEndsWithADrain(t *testing.T) {
 	f := newSlowFleet(3)
 	f.avoid("i0")
-
-	s := f.State()
-	if row, _ := s.ServiceIndexes.Get("web"); row.Index != s.Index() {
-		t.Errorf("the service's index is %d, want %d", row.Index, s.Index())
-	}
-	for _, a := range s.Activities.Backward("web/") {
-		if a.Type != fsm.ActivityAvoided || !bytes.Contains(marshal(t, a), []byte(`["i0"]`)) {
-			t.Errorf("the last activity is %+v", a)
-		}
-		break
-	}
-
 	if _, err := f.Propose(t.Context(), fsm.AvoidInstances{Term: fsmtest.Term + 1, End: []string{"i0"}}); err == nil {
 		t.Error("the command of another term was applied")
 	}

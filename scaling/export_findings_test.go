@@ -16,7 +16,9 @@ func (r *Reconciler) CurrentFindings(s *fsm.State) map[string]canary.Finding {
 }
 
 // GatherProblems runs only the loop that asks for the problems.
-func (r *Reconciler) GatherProblems(ctx context.Context) { r.gatherProblems(ctx, nil) }
+func (r *Reconciler) GatherProblems(ctx context.Context) {
+	r.gatherProblems(ctx, r.cluster.State().Term(), nil)
+}
 
 // CurrentProblems returns what a pass would get.
 func (r *Reconciler) CurrentProblems() (map[string][]Problem, bool) { return r.currentProblems() }

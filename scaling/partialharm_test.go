@@ -157,7 +157,9 @@ func TestProblemsAreGatheredOnlyWhileVersionsAreCompared(t *testing.T) {
 		c := fsmtest.New()
 		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 		c.Group("web", &fsm.Service{})
-		diagnose := func(context.Context) map[string][]scaling.Problem { return map[string][]scaling.Problem{"web": {{}}} }
+		diagnose := func(context.Context) (map[string][]scaling.Problem, map[string][]string) {
+			return map[string][]scaling.Problem{"web": {{}}}, nil
+		}
 		r := scaling.NewReconciler(scaling.ReconcilerConfig{Problems: diagnose}, c, nil)
 
 		expect := func(groups int, wantAwaited bool) {

@@ -2,11 +2,13 @@ package scaling
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/slow"
 )
 
 // problemsEvery is how often the leader asks for the problems. Traffic is sampled as often.
@@ -30,7 +32,7 @@ const (
 type Problem = group.Problem
 
 // gatherProblems runs beside the passes, because a diagnosis waits for other nodes.
-func (r *Reconciler) gatherProblems(ctx context.Context, events chan<- struct{}) {
+func (r *Reconciler) gatherProblems(ctx context.Context, term uint64, events chan<- struct{}) {
 	if r.cfg.Problems == nil {
 		return
 	}
@@ -38,15 +40,32 @@ func (r *Reconciler) gatherProblems(ctx context.Context, events chan<- struct{})
 
 	for goesOn := true; goesOn; goesOn = async.Sleep(ctx, problemsEvery) {
 		var problems map[string][]Problem
+		var slowInstances map[string][]string
 		if needsProblems(r.cluster.State()) {
-			problems = r.cfg.Problems(ctx)
+			problems, slowInstances = r.cfg.Problems(ctx)
 		}
 
 		isFirst := r.problems.Swap(&problems) == nil
 		if isFirst || len(problems) > 0 {
 			notify(events)
 		}
+		r.avoidSlowInstances(ctx, term, problems, slowInstances)
 	}
+}
+
+// avoidSlowInstances begins and ends avoidances. Slowness never reaches the planner, which could replace or roll back for it.
+func (r *Reconciler) avoidSlowInstances(ctx context.Context, term uint64, problems map[string][]Problem, slowInstances map[string][]string) {
+	s, now := r.cluster.State(), r.cluster.Now()
+	var plan Plan
+	for name := range s.Groups.All() {
+		waits := slices.ContainsFunc(problems[name], func(p Problem) bool { return p.Kind == ProblemQueue })
+		c, isNeeded := slow.Decide(slow.Facts{State: s, Now: now, Group: name, Slow: slowInstances[name], RequestsWait: waits})
+		if isNeeded {
+			c.Term = term
+			plan.Groups = append(plan.Groups, GroupPlan{Group: name, Commands: []fsm.Command{c}})
+		}
+	}
+	r.carryOut(ctx, &plan) //nolint:errcheck // it logs failures, and the next round decides again
 }
 
 // currentProblems returns the problems, or reports that a new leader has yet to learn them.

@@ -38,8 +38,9 @@ type ReconcilerConfig struct {
 	SuspectFor time.Duration
 	// Proxies measure new versions; without them no canary or other rollout is judged.
 	Proxies Proxies
-	// Problems returns, by group, what a status reports now that a version may have caused; nil for nothing.
-	Problems func(ctx context.Context) map[string][]Problem
+	// Problems returns, by group, what a status reports now that a version may have caused, and the IDs of the instances that
+	// are far slower than their peers, the slowest first; nil for nothing.
+	Problems func(ctx context.Context) (problems map[string][]Problem, slowInstances map[string][]string)
 	// ExpectsNode becomes [Planner.ExpectsNode].
 	ExpectsNode func(s *fsm.State, group string) bool
 	Log         *slog.Logger
@@ -91,7 +92,7 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 	watcher.Go(func() { r.watch(ctx, events) })
 	watcher.Go(func() { r.gatherEvidence(ctx, events) })
 	watcher.Go(func() { r.gatherFindings(ctx, events) })
-	watcher.Go(func() { r.gatherProblems(ctx, events) })
+	watcher.Go(func() { r.gatherProblems(ctx, term, events) })
 	d := newSuspects(r.cfg, func() { notify(events) })
 	r.suspects.Store(d)
 	defer time.AfterFunc(reportTime, d.news).Stop()

@@ -98,8 +98,9 @@ func (n *Node) newLeaderLoops(view Cluster) error {
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Witness: witness, Log: n.log, Metrics: metrics}, view, nodes)
 	reconciler := scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: func() string { return ulid.Make().String() }, InFlight: autoscaler.InFlight, Witness: witness, Proxies: n.remote.tallies, Log: n.log, Metrics: metrics,
-		Problems: func(ctx context.Context) map[string][]scaling.Problem {
-			return nodereport.ProblemsOfVersions(n.Diagnose(ctx))
+		Problems: func(ctx context.Context) (map[string][]scaling.Problem, map[string][]string) {
+			result := n.Diagnose(ctx)
+			return nodereport.ProblemsOfVersions(result), result.SlowInstances
 		},
 		ExpectsNode: func(s *fsm.State, group string) bool {
 			_, willGrow := poolplan.Outlook(s, group, n.cluster.Now())

@@ -31,7 +31,7 @@ func instanceView(out *output.Printer) output.View[fsm.Instance] {
 		{Title: "NODE", Cell: func(i *fsm.Instance) string { return i.Node }},
 		{Title: "ZONE", Wide: true, Cell: func(i *fsm.Instance) string { return output.Dash(i.Zone) }},
 		{Title: "STATE", Cell: func(i *fsm.Instance) string {
-			return string(i.State) + protectionNote(i.Protection, out.Now()) + variablesNote(i)
+			return string(i.State) + protectionNote(i.Protection, out.Now()) + avoidanceNote(i, out.Now()) + variablesNote(i)
 		}},
 		{Title: "HEALTH", Cell: healthCell},
 		{Title: "TRAFFIC", IsOptional: true, Cell: func(i *fsm.Instance) string { return string(i.Traffic) }},
@@ -70,6 +70,14 @@ func protectionNote(p *fsm.Protection, now time.Time) string {
 		return " (protected)"
 	}
 	return fmt.Sprintf(" (protected for %s)", p.Until.Sub(now).Round(time.Second))
+}
+
+// avoidanceNote returns the suffix for the STATE cell of an instance that is avoided because it is slow; "" for other instances.
+func avoidanceNote(i *fsm.Instance, now time.Time) string {
+	if !i.IsAvoided(now) {
+		return ""
+	}
+	return fmt.Sprintf(" (slow, avoided for %s)", i.AvoidedUntil.Sub(now).Round(time.Second))
 }
 
 // InstanceCommand makes `paceline instance`.

@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/slow"
 )
 
 // FailurePenalty is how long a failed instance counts against its node, so that its successors try other nodes.
@@ -71,6 +72,8 @@ type Ledger struct {
 	VolumeNodes map[string]string
 	// Claimants are the groups that a failed placement may name as being in its way, strongest claim first.
 	Claimants []*Claims
+	// SlowUntil has, by node, until when the node is the last choice for instances. A time may be in the past.
+	SlowUntil map[string]time.Time
 
 	named  map[string]*Node
 	claims map[string]*Claims
@@ -99,9 +102,14 @@ func NewLedger(s *fsm.State, now time.Time, avoid map[string]string) *Ledger {
 		n.avoid = avoid[name]
 		l.Put(n)
 	}
+	var marked instance.List
 	for _, i := range s.Instances.All() {
 		l.addInstance(i)
+		if !i.AvoidedUntil.IsZero() {
+			marked = append(marked, i)
+		}
 	}
+	l.SlowUntil = slow.Nodes(s, marked)
 	for _, r := range s.Runs.All() {
 		if n := l.named[r.Node]; n != nil && !r.State.Terminal() {
 			n.Occupy(l.TemplateOfRun(r))

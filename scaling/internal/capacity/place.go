@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/slow"
 )
 
 // Placement is the nodes that were chosen for new instances.
@@ -26,22 +27,44 @@ type Shun func(*Node) bool
 // ShunNone is the [Shun] of a placement that may use all nodes alike.
 func ShunNone(*Node) bool { return false }
 
-// Preferred returns the candidates that are not shunned.
-func (s Shun) Preferred(candidates []*Node) []*Node {
+// preferred returns the candidates that are not shunned.
+func (s Shun) preferred(candidates []*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(candidates), s)
+}
+
+// Choices are lists of nodes, in the order in which a placement tries them.
+type Choices [3][]*Node
+
+// Choices returns the nodes that may run a template for a group. Slow nodes come after the others, unless the group is
+// overloaded, and shunned ones last.
+func (l *Ledger) Choices(g *fsm.Group, t *fsm.Template, shun Shun) Choices {
+	candidates := l.Candidates(g, t)
+	preferred := shun.preferred(candidates)
+	if len(l.SlowUntil) == 0 || slow.IsOverloaded(l.State, g.Name, l.Now) {
+		return Choices{preferred, candidates}
+	}
+
+	isSlow := Shun(func(n *Node) bool { return l.Now.Before(l.SlowUntil[n.Name]) })
+	return Choices{isSlow.preferred(preferred), preferred, candidates}
+}
+
+// Best is [Best] for the first list that has a node on which the instance fits.
+func (c Choices) Best(group string, t *fsm.Template, zones map[string]int) *Node {
+	for _, nodes := range c {
+		if best := Best(nodes, group, t, zones); best != nil {
+			return best
+		}
+	}
+	return nil
 }
 
 // Place chooses nodes for new instances of a group, and books the instances on them.
 func (l *Ledger) Place(g *fsm.Group, t *fsm.Template, count int, shun Shun) Placement {
 	var p Placement
-	candidates := l.Candidates(g, t)
-	preferred := shun.Preferred(candidates)
+	choices := l.Choices(g, t, shun)
 	zones := l.ZoneCounts(g)
 	for range count {
-		best := Best(preferred, g.Name, t, zones)
-		if best == nil {
-			best = Best(candidates, g.Name, t, zones)
-		}
+		best := choices.Best(g.Name, t, zones)
 		if best == nil {
 			break
 		}

@@ -7,12 +7,13 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
 
 const (
-	// spreadAfter is how long a node must be back before instances move to it.
+	// spreadAfter is how long a node must be back, and no longer slow, before instances move to it.
 	spreadAfter = 10 * time.Minute
 	// moveAfter is how long an instance must have run before it is moved.
 	moveAfter = 5 * time.Minute
@@ -32,7 +33,8 @@ func Rebalance(g *group.Group) group.Decision {
 
 	isShunned := g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
 	to, crowded := imbalance(g, func(n *capacity.Node) bool {
-		return g.Now.Sub(n.Since) >= spreadAfter && !isShunned(n) && !hasFailedMove(g, n)
+		isSettled := g.Now.Sub(compare.Later(n.Since, g.Ledger.SlowUntil[n.Name])) >= spreadAfter
+		return isSettled && !isShunned(n) && !hasFailedMove(g, n)
 	})
 	crowded = crowded.Where(func(i *fsm.Instance) bool { return g.Now.Sub(i.LaunchedAt) >= moveAfter })
 	if len(crowded) == 0 {

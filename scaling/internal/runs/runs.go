@@ -137,9 +137,7 @@ func place(g *group.Group, r *fsm.Run) (node, obstacle string) {
 // book takes the capacity for a template from the best node, and binds the group's volumes to that node. It uses a shunned
 // node only if no other fits, and returns "" if none does.
 func book(g *group.Group, t *fsm.Template, shun capacity.Shun) (node string) {
-	candidates := g.Ledger.Candidates(g.Spec, t)
-	preferred := capacity.Best(shun.Preferred(candidates), g.Spec.Name, t, nil)
-	best := cmp.Or(preferred, capacity.Best(candidates, g.Spec.Name, t, nil))
+	best := g.Ledger.Choices(g.Spec, t, shun).Best(g.Spec.Name, t, nil)
 	if best == nil {
 		return ""
 	}
