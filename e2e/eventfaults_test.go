@@ -20,24 +20,65 @@ import (
 )
 
 // storySource is both the web server and the database of the events. With a link, each request asks the database.
-// A request for one of the paths under /fault gives the process a lasting fault.
-const storySource = `import http.client, http.server, os, resource, socketserver, threading, time
+// A request for one of the paths under /fault gives the process a lasting fault. It also handles turns: a request
+// starts the tasks in its body, and each task asks the database.
+const storySource = `import http.client, http.server, json, os, random, resource, socket, socketserver, threading, time
 
 env = os.environ.get
 leaked = []
-delay = 0.05  # so that a busy machine does not multiply the latency
+delay = float(env("DELAY", 0.05))  # so that a busy machine does not multiply the latency
+workers = threading.Semaphore(int(env("WORKERS", 1000)))
+fault = {}  # what /fault/NAME=NUMBER has set
+kept = []
 
-def database_answers():
+def resolver_answers():
+    with socket.socket(type=socket.SOCK_DGRAM) as s:
+        s.settimeout(10)  # as the C library's two attempts
+        s.sendto(b"db.test", ("127.0.0.1", int(env("RESOLVER_PORT"))))
+        try:
+            return s.recv(64)
+        except OSError:
+            print("error: Temporary failure in name resolution", flush=True)
+
+def database_answers(path="/"):
     if not env("DB_HOST"):
         return True
-    connection = http.client.HTTPConnection(env("DB_HOST"), int(env("DB_PORT")), timeout=5)
+    if env("RESOLVER_PORT") and not resolver_answers():
+        return False
+    connection = http.client.HTTPConnection(env("DB_HOST"), int(env("DB_PORT")), timeout=int(env("DB_TIMEOUT", 5)))
     try:
-        connection.request("GET", "/")
+        connection.request("GET", path)
         return connection.getresponse().status == 200
     except (OSError, http.client.HTTPException):
         return False
     finally:
         connection.close()
+
+def work():
+    if "memory" in fault:
+        kept.append(b"x" * int(fault["memory"]))
+    if "files" in fault:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (int(fault["files"]),) * 2)
+        kept.append(open(os.devnull))
+    if random.random() < fault.get("errors", 0):
+        return False
+    with workers:
+        time.sleep(fault.get("delay", delay))
+        return (not leaked or can_open_files()) and database_answers()
+
+def handle(turn):
+    order = turn.get("body") or {}
+    if turn["kind"] == "task":
+        time.sleep(order.get("seconds", 0))
+        return database_answers("/" + turn["id"]), {"result": "done"}
+    turns = turn["values"].get("turns", 0) + 1
+    reply = {"values": {"turns": turns}}
+    if turn["kind"] == "request":
+        reply.update(body=turns, tasks=order.get("tasks"))
+    if turn["kind"] in ("open", "close"):
+        reply.update(publish=[{"body": turn["kind"]}])
+    time.sleep(delay)
+    return True, reply
 
 def open_files(count):
     files = []
@@ -77,13 +118,26 @@ def exit_during_outage():
 
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def respond(self, works, body=b""):
+        self.send_response(200 if works else 500)
+        self.send_header("Content-Length", len(body))
+        self.send_header("Served-By", env("PACELINE_INSTANCE"))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self):
+        works, reply = handle(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.respond(works, json.dumps(reply).encode())
 
     def do_GET(self):
         global delay
         works = True
         if self.path == "/":
-            time.sleep(delay)
-            works = can_open_files() and database_answers()
+            works = work()
+        if self.path == "/report":
+            time.sleep(2)
         if self.path == "/healthz/database":
             works = database_answers()
         if self.path == "/fault/leak":
@@ -92,9 +146,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
             delay = 20
         if self.path == "/fault/flood":
             os.write(1, b"".join(b"line %09d %s\n" % (k, b"x" * 981) for k in range(50000)))
-        self.send_response(200 if works else 500)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
+        if self.path.startswith("/fault/") and "=" in self.path:
+            name, number = self.path.removeprefix("/fault/").split("=")
+            fault[name] = float(number)
+        if self.path == "/fault/none":
+            fault.clear()
+            kept.clear()
+        self.respond(works)
         if self.path == "/fault/fork":
             fork()
 
@@ -104,6 +162,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
     request_queue_size = 128
+
+    def handle_error(self, *args):  # such as a client that has left
+        pass
 
 if env("PASSWORD", "right") != "right" or os.path.exists(env("OUTAGE_FILE", "")):
     raise SystemExit("cannot start")
@@ -140,6 +201,13 @@ func (s *story) deployShop(flags ...string) {
 func (s *story) injure(fault string) fsm.Instance {
 	s.t.Helper()
 	victim := s.active("web")[0]
+	s.setFault(victim, fault)
+	return victim
+}
+
+// setFault gives an instance one of the faults of storySource.
+func (s *story) setFault(victim fsm.Instance, fault string) {
+	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+victim.Address+"/fault/"+fault, nil)
 	must(s.t, err)
 	req.Close = true
@@ -147,7 +215,6 @@ func (s *story) injure(fault string) fsm.Instance {
 	resp, err := s.nodes[0].http.Do(req)
 	must(s.t, err)
 	must(s.t, resp.Body.Close())
-	return victim
 }
 
 // slowSyncs delays each sync of a node's agent.

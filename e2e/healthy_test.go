@@ -25,7 +25,7 @@ const loadPeriod = 150 * time.Second
 type healthyRun struct {
 	f *fleet
 
-	requests, writes, rollouts, manualSizes, polls atomic.Int64
+	requests, reports, writes, batches, rollouts, manualSizes, polls atomic.Int64
 
 	mu sync.Mutex
 	// sizes has the autoscaler's changes by their time.
@@ -34,9 +34,9 @@ type healthyRun struct {
 	alarms map[string]int
 }
 
-// TestHealthyHour rolls out, scales and writes keys under load. No node may report a problem or a warning, nobody
-// may be notified, no replica may be dropped, and no goroutine may leak. The nodes use the wan profile, so that other tests
-// can run beside it.
+// TestHealthyHour rolls out, scales and writes keys under load, beside a heavy tenant and batches of slow tasks. No node
+// may report a problem or a warning, nobody may be notified, no replica may be dropped, and no goroutine may leak. The
+// nodes use the wan profile, so that other tests can run beside it.
 func TestHealthyHour(t *testing.T) {
 	t.Parallel()
 	full(t)
@@ -44,7 +44,7 @@ func TestHealthyHour(t *testing.T) {
 
 	f := newFleet(t, 3, pythonFlags(t)...)
 	for _, n := range f.nodes {
-		n.flags = []string{"--debug-addr", n.debugAddr()}
+		n.flags = []string{"--debug-addr", n.debugAddr(), "--internal-addr", n.ip}
 	}
 	f.startAll()
 	f.whole()
@@ -96,7 +96,7 @@ func repeat(ctx context.Context, pause time.Duration, do func(turn int)) {
 	}
 }
 
-// deploy creates a group that follows its load, one that is scaled by hand, and a keyspace.
+// deploy creates a group that follows its load, one that is scaled by hand, a sticky one, a durable one, and a keyspace.
 func (h *healthyRun) deploy() {
 	f := h.f
 	f.putPython("web")
@@ -105,8 +105,12 @@ func (h *healthyRun) deploy() {
 	f.cli("deploy", "api", "--host", "api.test", "--min", "1", "--max", "3", "--bake", "5s")
 	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
 
+	s := &story{fleet: f}
+	s.deploy("app", "--host", "app.test", "--min", "3", "--sessions", "sticky", "--env", "DELAY=0.02")
+	s.deploy("jobs", "--host", "jobs.test", "--min", "2", "--shard-key", "path:1", "--turns", "--handles", "tasks", "--task-concurrency", "8", "--env", "DELAY=0")
+
 	for _, n := range f.nodes {
-		for _, host := range []string{"web.test", "api.test"} {
+		for _, host := range []string{"web.test", "api.test", "app.test"} {
 			eventually(f.t, settleDeadline, "a route to "+host, func() error { return n.request(f.t.Context(), host, "/") })
 		}
 	}
@@ -134,10 +138,65 @@ func (h *healthyRun) work(length time.Duration) {
 			})
 		})
 	}
+	wg.Go(func() { h.serveTenants(ctx, began) })
+	wg.Go(func() { repeat(ctx, time.Second, func(turn int) { h.startTasks(turn, `{}`) }) })
+	wg.Go(func() { repeat(ctx, loadPeriod*2/3, h.startBatch) })
 	wg.Go(func() { repeat(ctx, time.Second/2, h.writeKey) })
 	wg.Go(func() { repeat(ctx, time.Second/2, h.checkReplicas) })
 	wg.Go(func() { repeat(ctx, 25*time.Second, h.operate) })
 	wg.Wait()
+}
+
+// serveTenants runs the clients of the sticky group. Six send quick requests. In the second half of each period, the
+// seventh asks for three reports at a time, which take 2 s each, and so outnumber the quick requests of its instance.
+func (h *healthyRun) serveTenants(ctx context.Context, began time.Time) {
+	var wg sync.WaitGroup
+	for range 6 {
+		light := &guest{group: "app"}
+		wg.Go(func() { repeat(ctx, 2*time.Second, func(turn int) { h.visit(light, turn, "/") }) })
+	}
+
+	heavy := &guest{group: "app"}
+	h.visit(heavy, 0, "/")
+	for range 3 {
+		wg.Go(func() {
+			repeat(ctx, time.Second/4, func(turn int) {
+				if time.Since(began)%loadPeriod > loadPeriod/2 {
+					h.reports.Add(1)
+					h.visit(heavy, turn, "/report")
+				}
+			})
+		})
+	}
+	wg.Wait()
+}
+
+func (h *healthyRun) visit(g *guest, turn int, path string) {
+	h.requests.Add(1)
+	if _, err := g.get(h.f.t.Context(), h.nodeFor(turn), path); err != nil {
+		h.failf("a request to app.test failed: %v", err)
+	}
+}
+
+// startBatch starts 150 tasks of 2 s each, where the usual ones take no time. They become due within a minute, ten at a
+// time, so none waits the 10 s that make it late.
+func (h *healthyRun) startBatch(int) {
+	var tasks []string
+	for wave := range 15 {
+		tasks = append(tasks, fmt.Sprintf(`{"delay": %d, "body": {"seconds": 2}}`, 4*wave))
+	}
+
+	for key := range 10 {
+		h.startTasks(key, tasks...)
+	}
+	h.batches.Add(1)
+}
+
+func (h *healthyRun) startTasks(turn int, tasks ...string) {
+	h.requests.Add(1)
+	if err := h.nodeFor(turn).startTasks(h.f.t.Context(), "jobs", fmt.Sprint("key", turn%20), tasks...); err != nil {
+		h.failf("a request to jobs.test failed: %v", err)
+	}
 }
 
 func (h *healthyRun) nodeFor(turn int) *node { return h.f.nodes[turn%len(h.f.nodes)] }
@@ -243,9 +302,10 @@ func (h *healthyRun) summarize(length time.Duration, receiver *webhookReceiver) 
 
 	h.f.t.Logf("%s: %d requests, %d writes of keys, %d rollouts, %d size changes by hand, %d up and %d down by the autoscaler",
 		length, h.requests.Load(), h.writes.Load(), h.rollouts.Load(), h.manualSizes.Load(), grown, shrunk)
+	h.f.t.Logf("%d reports for the heavy tenant, %d batches of tasks", h.reports.Load(), h.batches.Load())
 	h.f.t.Logf("%d polls of status, with the findings %v; %d notifications, %d heartbeats", h.polls.Load(), h.alarms, len(receiver.events()), heartbeats)
 
-	if length > loadPeriod && min(grown, shrunk, heartbeats, int(h.rollouts.Load()), int(h.manualSizes.Load())) == 0 {
-		h.f.t.Error("the run lacks rollouts, size changes or heartbeats, so its silence proves nothing")
+	if length > loadPeriod && min(grown, shrunk, heartbeats, int(h.rollouts.Load()), int(h.manualSizes.Load()), int(h.reports.Load()), int(h.batches.Load())) == 0 {
+		h.f.t.Error("the run lacks rollouts, size changes, reports, batches or heartbeats, so its silence proves nothing")
 	}
 }
