@@ -4,7 +4,7 @@
 readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts|MultiDisks' SIM_REVERTS=Reverts
 readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool' SIM_DURABLE=DurableKeys SIM_TURNS=Turns
 readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|Older|NodeReturnsToMixedCluster|LastRelease' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
-readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
+readonly SOAK=HealthyHour EVENTS=Events BAD_WEEK=BadWeek SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
 readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES='(ComposeFiles|ThreeMachinesGuide)' SHOP=Shop NETWORK='(PrivateNetwork|MoveToPrivateNetwork)' CLUSTER='Cluster(OverSSH|Create)'
@@ -65,6 +65,7 @@ nightly_parts() {
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
   $row events 1 strace 'the diagnosis of 44 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
+  $row bad-week 1 e2e 'the verdict on slow faults, leaks and outages elsewhere, and what the autoscaler and the proxy do about them' part e2e "$BAD_WEEK"
   $row systems 1 systems 'systemd, the packages and Ansible' part e2e "$SYSTEMS"
 
   $row compose-files 1 e2e 'three products under Docker Compose and under Paceline, and docs/three-machines.md' part apps "$COMPOSE_FILES"
@@ -182,7 +183,7 @@ other_platforms() {
 # The tests without a part of their own are divided by the start of their names into slices of similar length.
 other_e2e() {
   local slices=('[A-F]' '[G-Q]' R 'S[a-h]' 'S[^a-h]|[^A-S]')
-  part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$STATE_IN_PROXY|$STEADY_SHARDS|$ALARMS|$CHECKOUT|$LISTENERS|$ON_DISK|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$SYSTEMS"
+  part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$STATE_IN_PROXY|$STEADY_SHARDS|$ALARMS|$CHECKOUT|$LISTENERS|$ON_DISK|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$BAD_WEEK|$SYSTEMS"
 }
 
 all_upgrades() { part e2e "$UPGRADES"; }

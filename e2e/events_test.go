@@ -26,10 +26,7 @@ const eventsAtOnce = 5
 // may be lost. Each event's comment says what else must hold.
 func TestEvents(t *testing.T) {
 	full(t)
-	events := []struct { // the longest first
-		name string
-		run  func(*testing.T)
-	}{
+	events := []namedEvent{ // the longest first
 		{"18 zone lost", zoneIsLost},
 		{"03 database down", databaseIsDown},
 		{"17 two of three lost", twoOfThreeAreLost},
@@ -76,7 +73,18 @@ func TestEvents(t *testing.T) {
 		{"21 log flood", logIsFlooded},
 	}
 
-	slots := make(chan struct{}, eventsAtOnce)
+	runEvents(t, eventsAtOnce, events)
+}
+
+// namedEvent is a story with a cluster of its own.
+type namedEvent struct {
+	name string
+	run  func(*testing.T)
+}
+
+// runEvents starts events in their order, so many at a time.
+func runEvents(t *testing.T, atOnce int, events []namedEvent) {
+	slots := make(chan struct{}, atOnce)
 	var wg sync.WaitGroup
 	for _, e := range events {
 		slots <- struct{}{}

@@ -37,6 +37,8 @@ type story struct {
 	*fleet
 	reader     *client.Client
 	stopChecks []func()
+	// observe, if set, also gets each status that the checks read.
+	observe func(*client.Status)
 
 	mu           sync.Mutex
 	causes       []expected
@@ -105,6 +107,9 @@ func (s *story) hasCauses(causes ...expected) {
 func (s *story) noteWrongCauses(st *client.Status) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.observe != nil {
+		s.observe(st)
+	}
 
 	before := s.accusations
 	s.accusations = map[string]int{}

@@ -11,37 +11,25 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// slowRoomHandler takes 100 ms for each turn, and counts them.
-const slowRoomHandler = `
-import time
+// storm is a cluster whose only route leads to a group with listeners, which responds to a post with the number of its turn.
+type storm struct {
+	*fleet
+	client *http.Client
+	// connected counts the listeners that have come back.
+	connected atomic.Int64
+}
 
-def handle(turn):
-    time.sleep(0.1)
-    turns = turn["values"].get("turns", 0) + 1
-    if turn["kind"] == "request":
-        return {"values": {"turns": turns}, "body": turns}
-    return {"values": {"turns": turns}, "publish": [{"body": turn["kind"]}]}
-`
-
-// TestListenersReturnAfterAStorm breaks the connections of 300 listeners of one key at once, while a client posts every
-// second. The key's turns are the clock: 1,200 of them take two minutes.
-func TestListenersReturnAfterAStorm(t *testing.T) {
-	full(t)
-	tier.RequireProgram(t, python)
+// reconnectStorm breaks the connections of 300 listeners of one key at once, while a client posts every second. It
+// then calls meanwhile, and waits for their return. The key's turns are the clock: 1,200 of them take two minutes.
+func reconnectStorm(f *fleet, meanwhile func()) {
 	const listeners, maxTurns = 300, 1200
-	s := &storm{installation: install(t, 3), client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
-	s.reachesNewestLevel()
-	s.write("programs/handler.py", slowRoomHandler)
-	program := s.write("programs/main.py", "#!"+python+"\n"+starterServer(t))
-	s.deploy("app", "turns: true, handles: [listeners], command: "+program+", "+patientCheck, 2, durableRoute)
-	s.settled("app-data", len(s.nodes))
+	t := f.t
+	s := &storm{fleet: f, client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 
 	var clients, posts sync.WaitGroup
 	defer clients.Wait()
@@ -62,6 +50,10 @@ func TestListenersReturnAfterAStorm(t *testing.T) {
 	before := s.countTurns()
 
 	breakAll()
+	var observer sync.WaitGroup
+	defer observer.Wait()
+	observer.Go(meanwhile)
+
 	began := time.Now()
 	var sent int64
 	var succeeded atomic.Int64
@@ -84,14 +76,6 @@ func TestListenersReturnAfterAStorm(t *testing.T) {
 	if turns := s.countTurns() - before; turns > maxTurns {
 		t.Errorf("their return has taken %d turns, want at most %d", turns, maxTurns)
 	}
-}
-
-// storm is a cluster whose group "app" runs slowRoomHandler.
-type storm struct {
-	*installation
-	client *http.Client
-	// connected counts the listeners that have come back.
-	connected atomic.Int64
 }
 
 // reconnect listens until ctx ends. It pauses for up to 5 s before each opening, and gives that 5 s.
