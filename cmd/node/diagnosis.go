@@ -28,12 +28,19 @@ type diagnostics struct {
 	explainer   explainer
 	instability *nodereport.Instability
 	unreached   *nodereport.Unreached
-	samples     func() []diagnosis.Sample
+	traffic     *remote.Traffic
 	wallClock   func() time.Time
 
 	reports *remote.Reports
 	ports   *remote.InstancePorts
 	history atomic.Pointer[diagnosis.History]
+	last    atomic.Pointer[lastDiagnosis] // nil before the first
+}
+
+// lastDiagnosis is what a node's last diagnosis has found to be slow.
+type lastDiagnosis struct {
+	at        time.Time
+	slowSince map[string]time.Time
 }
 
 func (n *Node) newDiagnostics() error {
@@ -41,7 +48,7 @@ func (n *Node) newDiagnostics() error {
 		node: n.cfg.Name, cluster: n.cluster, components: &n.components, store: n.store, view: n.statusView(), instability: &n.instability,
 		explainer: explainer{cluster: n.cluster, suspects: n.remote.suspects, ports: n.remote.ports},
 		unreached: &nodereport.Unreached{Node: n.cfg.Name, Cluster: n.cluster, IsGone: n.agent.IsGone, Witness: n.witness()},
-		samples:   n.remote.traffic.Samples, wallClock: n.env.wallClock,
+		traffic:   n.remote.traffic, wallClock: n.env.wallClock,
 	}
 	d.history.Store(&diagnosis.History{})
 	d.reports = remote.NewReports(n.cfg.Name, n.cluster, d.ownReport, d.wallClock)
@@ -56,8 +63,15 @@ func (n *Node) newDiagnostics() error {
 	}
 	n.components.add(component{name: "diagnostics", on: hooks{observe: n.loops.start(d.reports.Run), serve: n.loops.start(run...)}, api: d.supply})
 
+	resources := &nodereport.Resources{Instances: n.agent.Usage()}
+	n.components.add(component{
+		name: "resources", on: hooks{serve: n.loops.start(resources.Run)},
+		report: func(r *diagnosis.Report) { r.Resources = resources.Recent() },
+	})
+
 	if n.env.isOnMachine() {
 		m := &nodereport.Machine{DataDir: n.cfg.DataDir, DockerDir: n.drivers.dockerDir, PressureAfter: n.cfg.PressureAfter, Log: n.log}
+		resources.Machine = m
 		n.components.add(component{
 			name: "machine", on: hooks{serve: n.loops.start(m.Run)},
 			report: func(r *diagnosis.Report) { r.Machine = m.Recent(n.cluster.Now) },
@@ -89,9 +103,13 @@ func (d *diagnostics) recordHistory(ctx context.Context) {
 
 func (d *diagnostics) ownReport() diagnosis.Report {
 	r := diagnosis.Report{
-		Samples: d.samples(), Conditions: d.view.conditions(), Clock: d.wallClock(), Links: d.brokenLinks(), Instability: d.instability.Counts(d.cluster.Now()),
+		Conditions: d.view.conditions(), Clock: d.wallClock(), Links: d.brokenLinks(), Instability: d.instability.Counts(d.cluster.Now()),
 		Clients: map[string]witness.Seen{}, Owners: map[string]silence.Seen{}, // nil would mean that the node cannot tell
 		LacksJoin: d.view.cfg.FoundsClusterIfEmpty(d.cluster.Addrs()), HasUnit: config.IsStartedByUnit(),
+	}
+	r.Samples, r.Usual = d.traffic.Recent()
+	if last := d.last.Load(); last != nil && time.Since(last.at) < diagnosis.Window {
+		r.SlowSince = last.slowSince
 	}
 	d.components.fill(&r, func(c component) func(*diagnosis.Report) { return c.report })
 	return r
@@ -163,7 +181,9 @@ func (d *diagnostics) diagnose(ctx context.Context) diagnosis.Result {
 
 	in := d.input()
 	in.Evidence, in.IsForAdmin = evidence, true
-	return diagnosis.Diagnose(in)
+	result := diagnosis.Diagnose(in)
+	d.last.Store(&lastDiagnosis{time.Now(), result.SlowSince})
+	return result
 }
 
 // Diagnose returns what `paceline status` would report at this node; for tests and the simulation.

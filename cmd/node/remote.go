@@ -107,6 +107,11 @@ func (n *Node) serveRemotes() error {
 		dataPlane, ports = n.proxy, n.internal
 	}
 
+	var turns remote.TurnCounter
+	if n.keys != nil {
+		turns = n.keys.Phases()
+	}
+
 	remote.ServeInterpreters(n.cluster, process.Interpreters)
 
 	r := &n.remote
@@ -114,7 +119,7 @@ func (n *Node) serveRemotes() error {
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
 	r.output = remote.NewOutput(n.cluster)
-	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
+	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane, turns)
 
 	r.activity.Serve(dataPlane)
 	r.checks.Serve(n.agent)

@@ -38,8 +38,8 @@ type Metrics struct {
 
 type turnKind struct{ group, kind string }
 
-// phaseSeries are the histograms of one kind of a group's turns. commit is nil for tasks.
-type phaseSeries struct{ queue, program, commit prometheus.Observer }
+// phaseSeries are the phases of one kind of a group's turns. commit is nil for tasks.
+type phaseSeries struct{ queue, program, commit *phase }
 
 var erasureBacklog = prometheus.NewDesc("paceline_erasure_backlog_seconds",
 	"For how long this node's files may have had deleted values of durable keys. The daily erasure keeps it below a day.", nil, nil)
@@ -80,16 +80,16 @@ func (m *Metrics) ObserveTurn(o *turns.Outcome) {
 	skipsCommit := o.Result == durablekeys.TurnFailed || o.Result == durablekeys.TurnRead || o.Result == durablekeys.TurnReplayed
 
 	if !o.OnlyReads {
-		series.queue.Observe(o.InQueue.Seconds())
+		series.queue.observe(o.InQueue, o)
 	}
 	if o.InProgram > 0 {
-		series.program.Observe(o.InProgram.Seconds())
+		series.program.observe(o.InProgram, o)
 	}
 	if o.InReads > 0 { // most groups never need this series
 		m.phases.WithLabelValues(o.Group, o.Kind, "reads").Observe(o.InReads.Seconds())
 	}
 	if !skipsCommit && series.commit != nil {
-		series.commit.Observe(o.InCommit.Seconds())
+		series.commit.observe(o.InCommit, o)
 	}
 
 	for _, read := range o.Listed { // the index is no label, because a program may compute its name
@@ -112,10 +112,14 @@ func (m *Metrics) seriesOf(k turnKind) phaseSeries {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	series.queue = m.phases.WithLabelValues(k.group, k.kind, "queue")
-	series.program = m.phases.WithLabelValues(k.group, k.kind, "program")
+	if series, exists := m.series[k]; exists {
+		return series
+	}
+
+	series.queue = m.newPhase(k, "queue")
+	series.program = m.newPhase(k, "program")
 	if k.kind != durablekeys.KindTask {
-		series.commit = m.phases.WithLabelValues(k.group, k.kind, "commit")
+		series.commit = m.newPhase(k, "commit")
 	}
 	m.series[k], m.groups[k.group] = series, true
 	return series

@@ -131,6 +131,9 @@ func (s *Service) Metrics() []prometheus.Collector {
 	}
 }
 
+// Phases measures the stages of the turns that this node runs.
+func (s *Service) Phases() *keymetrics.Metrics { return s.metrics }
+
 // Turns takes the turns of the requests that enter through this node.
 func (s *Service) Turns() durablekeys.TurnTaker { return s.client }
 

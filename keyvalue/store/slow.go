@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/rpc"
-	"github.com/pacelinehq/paceline/sharding/slowness"
+	"github.com/pacelinehq/paceline/internal/slowness"
 )
 
 const (

@@ -141,6 +141,13 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return d.causeOfErrors(id)
 	case "requests_waiting", "requests_hanging":
 		return cmp.Or(d.firstFound(id.name, groupNotServing), d.failingDependency(id), d.absentHost(id))
+	case requestsSlow:
+		follows := d.groupNamed[id.name].verdict.follows
+		return cmp.Or(d.firstFound(id.name, requestFaults...), d.firstFound(follows.name, follows.code), d.failingDependency(id))
+	case nodeSlow:
+		return d.firstFound(id.name, cpuPressure, memoryPressure, nodeFlapping, diskSlow)
+	case nodeLimitNear:
+		return d.firstFound(id.name, string(fsm.ConditionDiskFull), string(fsm.ConditionDiskLow), memoryPressure, descriptorPressure)
 	case groupNotServing:
 		return cmp.Or(d.firstFound(id.name, "set_not_serving", "set_flapping"), d.failingDependency(id))
 	case "crash_loop", "trial_undone":

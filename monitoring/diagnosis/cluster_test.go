@@ -81,8 +81,7 @@ func (c *cluster) pass(d time.Duration) {
 		c.in.Now = c.in.Now.Add(diagnosis.Step)
 
 		for _, m := range c.in.Cluster.Members {
-			r, reports := c.in.Reports[m.Name]
-			if !reports {
+			if _, reports := c.in.Reports[m.Name]; !reports {
 				continue
 			}
 
@@ -91,6 +90,7 @@ func (c *cluster) pass(d time.Duration) {
 				sample = c.traffic(m.Name)
 			}
 			sample.End = c.in.Now.Unix()
+			r := c.in.Reports[m.Name]
 			r.At, r.Samples = c.in.Now, diagnosis.AppendSample(r.Samples, sample)
 			c.in.Reports[m.Name] = r
 		}

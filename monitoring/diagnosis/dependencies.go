@@ -75,19 +75,19 @@ func (d *diagnosis) faultsForClients(g *group, withRequests bool) (faults []iden
 	faults = append(faults, d.firstFound(g.Name, loops...), d.firstFound(g.Name, "group_in_maintenance", groupNotServing))
 
 	if withRequests {
-		faults = append(faults, d.firstFound(g.Name, requestFaults...), d.faultOfAllNodes(g))
+		faults = append(faults, d.firstFound(g.Name, requestFaults...), d.faultOfAllNodes(g, trafficFaults...))
 	}
 	return faults
 }
 
 // faultOfAllNodes returns a fault of a group's nodes if all its healthy instances are on nodes that have one, or zero.
-func (d *diagnosis) faultOfAllNodes(g *group) (fault identity) {
+func (d *diagnosis) faultOfAllNodes(g *group, codes ...string) (fault identity) {
 	for _, i := range g.instances {
 		if !i.Serves() {
 			continue
 		}
 
-		fault = d.firstFound(i.Node, trafficFaults...)
+		fault = d.firstFound(i.Node, codes...)
 		if fault == (identity{}) {
 			break
 		}

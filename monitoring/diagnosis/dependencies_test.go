@@ -209,7 +209,7 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 				c.pass(30 * time.Second)
 			},
 			[]string{"requests_failing app < instance_failing app", "instance_failing app"},
-			logs,
+			"check its log: paceline logs app-3",
 		},
 		"a flapping node explains the errors of its proxy": {
 			func(c *cluster) {
@@ -261,7 +261,7 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 				c.setConditions("n3", fsm.ConditionLogNotApplied)
 			},
 			[]string{"log_not_applied n3 < disk_slow n3", "requests_failing app", "disk_slow n3"},
-			logs,
+			"check its log: paceline logs app-3",
 		},
 		"and a replica that does not catch up": {
 			func(c *cluster) {

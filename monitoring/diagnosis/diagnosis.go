@@ -91,6 +91,8 @@ type Result struct {
 	// SlowInstances has, by group, the IDs of the instances that are far slower than their peers without more load, the slowest
 	// first. It omits a group that is overloaded.
 	SlowInstances map[string][]string
+	// SlowSince has the slow groups by name, and the slow instances by ID.
+	SlowSince map[string]time.Time
 
 	unknown map[identity]bool
 }
@@ -113,7 +115,9 @@ var kinds = []string{
 }
 
 // Diagnose applies all rules.
-func Diagnose(in Input) Result {
+func Diagnose(in Input) Result { return diagnose(in).result }
+
+func diagnose(in Input) *diagnosis {
 	// Without a leader since its start, a node's clock goes on from the newest entry.
 	in.Now = latest(in.Now, in.State.Time().Add(in.Age))
 
@@ -121,10 +125,12 @@ func Diagnose(in Input) Result {
 
 	d := &diagnosis{Input: in, found: map[identity]finding{}}
 	d.result = Result{Explanations: map[string]string{}, FailingInstances: map[string]string{}, HungOwners: map[string]string{}, unknown: map[identity]bool{}}
+	d.result.SlowInstances, d.result.SlowSince = map[string][]string{}, map[string]time.Time{}
 	d.collectNodes()
 	d.collectReports()
 	d.collectDropouts()
 	d.collectGroups()
+	d.compareTimes()
 	d.collectKeyspaces()
 	d.collectTLSHosts()
 
@@ -138,11 +144,8 @@ func Diagnose(in Input) Result {
 	d.linkCauses()
 	slices.SortStableFunc(d.result.Problems, byKind)
 	slices.SortStableFunc(d.result.Warnings, byKind)
-	return d.result
+	return d
 }
-
-// Judge returns the verdict on a group, with the measurements that it rests on.
-func Judge(in Input, group string) client.Verdict { return client.Verdict{} }
 
 func byKind(a, b client.StatusProblem) int {
 	rank := func(kind string) uint { return uint(slices.Index(kinds, kind)) } // an unlisted kind comes last
@@ -159,10 +162,9 @@ type diagnosis struct {
 	keyspaces  []*keyspace
 	tlsHosts   []*tlsHost
 	explained  int // calls of Explain
-	// troubledGroups and troubledInstances have those with errors or waiting requests in any sample. The
-	// traffic of all others need not be added up.
-	troubledGroups, troubledInstances map[string]bool
-	nodesWithBrokenLinks              []string
+	table      table
+
+	nodesWithBrokenLinks []string
 
 	rule   Rule // the one that is being checked
 	found  map[identity]finding

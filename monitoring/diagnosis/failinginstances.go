@@ -59,16 +59,9 @@ func instanceFailing(d *diagnosis) {
 
 // loneFailure returns the healthy instance that fails while all others work, or nil.
 func (d *diagnosis) loneFailure(g *group) (*fsm.Instance, failingRun) {
-	flows := map[*fsm.Instance]series{}
 	for _, i := range g.instances {
-		if i.Serves() && d.troubledInstances[i.ID] {
-			flows[i] = d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
-		}
-	}
-
-	for _, i := range g.instances {
-		run, isFailing := flows[i].failingOutright(d.steadySince(i), d.Now)
-		if isFailing && peersWork(i, flows, d.flows(d.nodes, g.flowIn), run.from) {
+		run, isFailing := d.table.instances[i.ID].failingOutright(d.steadySince(i), d.Now)
+		if isFailing && i.Serves() && d.peersWork(g, i, run.from) {
 			return i, run
 		}
 	}
@@ -97,7 +90,7 @@ func (d *diagnosis) clientsOf(from time.Time, instances ...*fsm.Instance) (seen 
 // shardOfOnlyFailingKey returns the shard of the key to which a group has responded with all its errors since a time, while
 // it has served other keys. The key is its user's data, so no finding has it.
 func (d *diagnosis) shardOfOnlyFailingKey(g *group, from time.Time) (shard int, isKnown bool) {
-	errors := d.flows(d.nodes, g.flowIn).sumSince(from)
+	errors := d.table.groups[g.Name].sumSince(from)
 	if g.Service.RouteByShard == nil || float64(errors.passedOn()) < nodeShare*float64(errors.failed()) {
 		return 0, false
 	}
@@ -114,8 +107,7 @@ func oneKeyHint(g *group) string {
 }
 
 func oneClientHint(i *fsm.Instance) string {
-	return fmt.Sprintf("other sessions or keys have their state there, so it is replaced only if it fails for a second one; "+
-		"check its log: paceline logs %s; to replace it now: paceline instance stop %[1]s", i.ID)
+	return "other sessions or keys have their state there, so it is replaced only if it fails for a second one; " + replaceByHand(i)
 }
 
 // steadySince returns since when an instance has been healthy on a node that is up. Earlier errors have other causes.
@@ -143,26 +135,16 @@ func (s series) failingOutright(since, now time.Time) (run failingRun, is bool) 
 	return run, steps >= loneSteps && run.Errors >= loneErrors && now.Sub(run.until) <= recentWindow
 }
 
-// sumSince adds up the steps that end after a time.
-func (s series) sumSince(from time.Time) (sum Flow) {
-	for end, f := range s {
-		if end > from.Unix() {
-			sum.add(f)
-		}
-	}
-	return sum
-}
-
 // peersWork reports whether the other instances have served requests since a time, and have hardly failed any. Samples have
 // only instances with errors, so the others' successes are the group's successes less the suspect's.
-func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total series, from time.Time) bool {
-	own := flows[suspect].sumSince(from)
-	served := successes(total.sumSince(from)) - successes(own)
+func (d *diagnosis) peersWork(g *group, suspect *fsm.Instance, from time.Time) bool {
+	own := d.table.instances[suspect.ID].sumSince(from)
+	served := successes(d.table.groups[g.Name].sumSince(from)) - successes(own)
 
 	var errors float64
-	for i, s := range flows {
-		if i != suspect {
-			errors += float64(s.sumSince(from).Errors)
+	for _, i := range g.instances {
+		if i != suspect && i.Serves() {
+			errors += float64(d.table.instances[i.ID].sumSince(from).Errors)
 		}
 	}
 	return served >= peerRequests && errors < peerShare*served && 2*errors < float64(own.Errors)

@@ -36,6 +36,10 @@ type group struct {
 	isShort     bool                 // reported as too_few_healthy
 	failingAt   []*node              // have nearly all errors of its requests_failing
 	isUnreached bool                 // nearly all of those errors are no responses of its instances
+	slow        slowRun              // its steps that are far slower than its past, if they last
+	slowOnes    []slowInstance       // far slower than their peers, the slowest first
+	verdict     verdict              // of the first finding about its requests that has one
+	judgedBy    string               // the code of that finding
 	serverFault string               // the error of Prometheus in its metric_missing
 }
 

@@ -33,6 +33,9 @@ func groupAtMax(d *diagnosis) {
 			continue
 		}
 
+		if g.verdict.place != "" && !g.verdict.helps {
+			held.Remedy = g.verdict.hint
+		}
 		if since, hasLasted := d.lasted(belowNeed, g.Name, usualPeak); hasLasted {
 			d.report(g.Name, since, held.Remedy, "group %s is held at %s, but %s: %s", g.Name, format.Count(g.Desired, "instance"), held.Need, held.Limits)
 		}

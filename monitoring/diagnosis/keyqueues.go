@@ -15,19 +15,24 @@ func keyQueueLong(d *diagnosis) {
 			continue
 		}
 
-		var long durablekeys.LongQueues
-		for _, r := range reports {
-			long = long.Plus(r.LongQueues[name])
-		}
-
-		if long.Keys > 0 {
-			hint := "find the keys with `" + busiestCommand(name) + "`; a key takes one turn at a time, so more instances do not help: speed up its turns, or spread its requests over more keys"
-			d.report(name, time.Time{}, hint, "group %s has %s with a long queue: %s waiting, for up to %s",
+		if long := longQueues(reports, name); long.Keys > 0 {
+			d.report(name, time.Time{}, busyKeyHint(name), "group %s has %s with a long queue: %s waiting, for up to %s",
 				name, format.Count(long.Keys, "durable key"), format.Count(long.Requests, "request"), format.Duration(long.Delay.Round(time.Second)))
 		} else if !isComplete {
 			d.markUnknown(name)
 		}
 	}
+}
+
+func longQueues(reports []Report, group string) (long durablekeys.LongQueues) {
+	for _, r := range reports {
+		long = long.Plus(r.LongQueues[group])
+	}
+	return long
+}
+
+func busyKeyHint(group string) string {
+	return "find the keys with `" + busiestCommand(group) + "`; a key takes one turn at a time, so more instances do not help: speed up its turns, or spread its requests over more keys"
 }
 
 // busiestCommand returns the command that names the keys for which a group's work waits.

@@ -102,3 +102,15 @@ const (
 	waitingSteps = 4 // steps within recentWindow that end with a queue
 	minWaiting   = 5 // requests in a queue
 )
+
+// The thresholds of comparisons, beside those of package slowness.
+const (
+	minTimed      = 15                     // successes from which a time is judged
+	batchSteps    = 3                      // the fewest steps that enter the past together
+	pastSteps     = 240                    // the past mostly reaches back 20 minutes
+	longestFreeze = 24 * time.Hour         // then what has lasted counts as usual
+	acrossZones   = 300 * time.Millisecond // distance alone may explain a shorter time
+	justBefore    = 2 * time.Minute        // a change may precede its effect by so much
+	moreLoad      = 1.25                   // times the usual requests may explain slowness
+	fullLoad      = 1.05                   // and so many a queue, because full instances complete no more
+)

@@ -57,7 +57,7 @@ func groupsNotServing(d *diagnosis) {
 // isAwaited reports whether a request has recently waited for an instance of a group, or has found none.
 func (d *diagnosis) isAwaited(g *group, since time.Time) bool {
 	from := latest(since, d.Now.Add(-recentWindow))
-	for end, f := range d.troubledTraffic(g) {
+	for end, f := range d.trafficOf(g) {
 		if time.Unix(end, 0).After(from) && f.Waiting+f.Causes["no_instance"] > 0 {
 			return true
 		}

@@ -1,9 +1,9 @@
 package diagnosis
 
 import (
-	"slices"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/fsm"
@@ -20,6 +20,12 @@ type Report struct {
 	Took time.Duration `json:"-"`
 	// Samples are those of the node's proxy, oldest first.
 	Samples []Sample `json:"samples,omitempty"`
+	// Usual has the node's past of the groups and stages in those samples.
+	Usual map[string]Usual `json:"usual,omitempty"`
+	// SlowSince is [Result.SlowSince] of the node's own last diagnosis, so that all nodes apply the lower threshold for staying slow.
+	SlowSince map[string]time.Time `json:"slowSince,omitempty"`
+	// Resources is what the node's machine and its instances use.
+	Resources []client.ResourceUse `json:"resources,omitempty"`
 	// Clients has, by ID, the instances that hold state, with their latest clients.
 	Clients map[string]witness.Seen `json:"clients,omitzero"`
 	// Owners has, by ID, the owners of durable keys that the node has heard from or tried.
@@ -81,62 +87,6 @@ type UserChange struct {
 	Next    int `json:"next"`
 }
 
-// Sample is the traffic of one proxy within one [Step].
-type Sample struct {
-	// End is the end of the step, in seconds of Unix time.
-	End int64 `json:"end"`
-	// Groups has the groups that had requests.
-	Groups map[string]Flow `json:"g,omitempty"`
-	// Instances has the instances that failed attempts, by ID. A retry may have hidden these from clients.
-	Instances map[string]Flow `json:"i,omitempty"`
-}
-
-// Flow counts the requests to a group or an instance.
-type Flow struct {
-	Requests uint64 `json:"r,omitempty"`
-	// Errors counts 5xx responses, server errors of gRPC, and requests without a response.
-	Errors uint64 `json:"e,omitempty"`
-	// Causes splits the errors by the proxy's names for their causes.
-	Causes map[string]uint64 `json:"c,omitempty"`
-	// Unserved counts the requests that are no errors, but that no instance has served: the proxy itself has responded, as with 401.
-	Unserved uint64 `json:"u,omitempty"`
-	// Waiting is the number of requests in a queue at the end of the step.
-	Waiting uint64 `json:"w,omitempty"`
-	// Pending is the number of requests that instances hold without responding. It is set only in a
-	// step in which no request has ended.
-	Pending uint64 `json:"p,omitempty"`
-	// FailingSince and WaitingSince are the End of the sample in which that began, which may have left the [Window].
-	FailingSince int64 `json:"fs,omitempty"`
-	WaitingSince int64 `json:"ws,omitempty"`
-}
-
-// AppendSample returns a proxy's samples of the last [Window], ending with a new one, in which it sets
-// since when requests have failed or waited. It does not change the earlier samples.
-func AppendSample(samples []Sample, next Sample) []Sample {
-	samples = slices.DeleteFunc(slices.Clone(samples), func(s Sample) bool {
-		return s.End >= next.End || secondsBetween(s.End, next.End) > Window
-	})
-
-	for name, f := range next.Groups {
-		var failing, waiting int64
-		for _, s := range samples {
-			if secondsBetween(s.End, next.End) <= recentWindow {
-				failing = max(failing, s.Groups[name].FailingSince)
-				waiting = max(waiting, s.Groups[name].WaitingSince)
-			}
-		}
-
-		if f.fails(groupShare) {
-			f.FailingSince = firstSet(failing, next.End)
-		}
-		if f.hasQueue() {
-			f.WaitingSince = firstSet(waiting, next.End)
-		}
-		next.Groups[name] = f
-	}
-	return append(samples, next)
-}
-
 func secondsBetween(from, to int64) time.Duration { return time.Duration(to-from) * time.Second }
 
 // firstSet returns the earlier of two Unix times, ignoring zero.
@@ -147,17 +97,19 @@ func firstSet(a, b int64) int64 {
 	return min(a, b)
 }
 
-// collectReports adds the reported conditions to the nodes, and lists the proxies without a recent report.
+// collectReports fills the table, adds the reported conditions to the nodes, and lists the proxies without a recent report.
 func (d *diagnosis) collectReports() {
 	if d.Reports == nil {
 		return
 	}
 
-	d.troubledGroups, d.troubledInstances = map[string]bool{}, map[string]bool{}
+	d.table = table{rows{}, rows{}, rows{}}
 	for name, row := range d.State.Nodes.All() {
-		r, has := d.Reports[name]
-		d.noteTrouble(r.Samples)
+		for _, s := range d.samplesOf(name) {
+			d.table.add(s)
+		}
 
+		r, has := d.Reports[name]
 		isRecent := has && r.IsRecent(d.Now)
 
 		if isRecent && name != d.Node {
@@ -184,17 +136,4 @@ func (d *diagnosis) getsRequests(n *fsm.Node) bool {
 		}
 	}
 	return false
-}
-
-func (d *diagnosis) noteTrouble(samples []Sample) {
-	for _, s := range samples {
-		for name, f := range s.Groups {
-			if f.Errors+f.Waiting+f.Pending > 0 {
-				d.troubledGroups[name] = true
-			}
-		}
-		for id := range s.Instances {
-			d.troubledInstances[id] = true
-		}
-	}
 }

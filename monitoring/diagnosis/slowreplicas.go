@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/slowness"
 	"github.com/pacelinehq/paceline/internal/text/format"
-	"github.com/pacelinehq/paceline/sharding/slowness"
 )
 
 const replicaSlow = "replica_slow"

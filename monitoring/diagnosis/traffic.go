@@ -1,13 +1,11 @@
 package diagnosis
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -53,37 +51,6 @@ func (f Flow) fails(share float64) bool {
 // hasQueue reports whether requests wait for a second or more, by Little's law.
 func (f Flow) hasQueue() bool {
 	return f.Waiting >= minWaiting && float64(f.Waiting) >= float64(f.Requests)/Step.Seconds()
-}
-
-func (f *Flow) add(o Flow) {
-	f.Requests += o.Requests
-	f.Errors += o.Errors
-	f.Unserved += o.Unserved
-	f.Waiting += o.Waiting
-	f.Pending += o.Pending
-	f.FailingSince = firstSet(f.FailingSince, o.FailingSince)
-	f.WaitingSince = firstSet(f.WaitingSince, o.WaitingSince)
-
-	for cause, n := range o.Causes {
-		if f.Causes == nil {
-			f.Causes = map[string]uint64{}
-		}
-		f.Causes[cause] += n
-	}
-}
-
-// series has flows by the end of their step.
-type series map[int64]Flow
-
-func (s series) add(end int64, f Flow) {
-	sum := s[end]
-	sum.add(f)
-	s[end] = sum
-}
-
-// newestFirst returns the ends of the steps.
-func (s series) newestFirst() []int64 {
-	return slices.SortedFunc(maps.Keys(s), func(a, b int64) int { return cmp.Compare(b, a) })
 }
 
 // failingRun is the sum of a run of steps, and the time that they cover.
@@ -132,43 +99,21 @@ func (s series) failing(now time.Time, share float64) (run failingRun, is bool) 
 	return run, is
 }
 
-// flows sums what some nodes have counted within the window.
-func (d *diagnosis) flows(nodes []*node, pick func(Sample) Flow) series {
-	s := series{}
-	oldest := d.Now.Add(-Window).Unix()
-
-	for _, n := range nodes {
-		for _, sample := range d.Reports[n.name].Samples {
-			f := pick(sample)
-			if sample.End >= oldest && f.Requests+f.Waiting+f.Pending > 0 {
-				s.add(sample.End, f)
-			}
-		}
-	}
-	return s
-}
-
-// troubledTraffic returns the traffic of a group at all nodes, or nil if it has neither errors nor waiting requests.
-func (d *diagnosis) troubledTraffic(g *group) series {
+// trafficOf returns the traffic of a group at all nodes; nil if it has none.
+func (d *diagnosis) trafficOf(g *group) series {
 	if g.Service == nil || g.Deleting {
 		return nil
 	}
 	if d.Reports == nil || len(d.result.Unreported) > 0 {
 		d.markUnknown(g.Name)
 	}
-
-	if !d.troubledGroups[g.Name] {
-		return nil
-	}
-	return d.flows(d.nodes, g.flowIn)
+	return d.table.groups[g.Name]
 }
-
-func (g *group) flowIn(s Sample) Flow { return s.Groups[g.Name] }
 
 func requestsFailing(d *diagnosis) {
 	for _, g := range d.groups {
-		total := d.troubledTraffic(g)
-		if total == nil {
+		total := d.trafficOf(g)
+		if total.sumSince(time.Time{}).Errors == 0 {
 			continue
 		}
 
@@ -185,15 +130,11 @@ func requestsFailing(d *diagnosis) {
 			continue
 		}
 
-		hint, cause := d.errorsHint(g, run), mainCause(run.Flow)
-		if shard, isKnown := d.shardOfOnlyFailingKey(g, run.from); isKnown {
-			hint, cause = oneKeyHint(g), fmt.Sprintf("%s for one key, of shard %d", cause, shard)
-		}
-
 		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
-		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(), hint,
+		t := trouble{group: g, since: time.Unix(run.FailingSince, 0).Add(-Step), errors: run}
+		d.reportTrouble(t, "`paceline top` shows each instance's share; check the logs: paceline logs "+g.Name,
 			"%.0f%% of requests to group %s%s are failing (%d of %d %s)%s",
-			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(cause))
+			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(mainCause(run.Flow)))
 	}
 }
 
@@ -207,40 +148,11 @@ func (d *diagnosis) hasNodeReturned(g *group) bool {
 // hasDependencyRecovered reports whether a dependency's finding of failed requests explained a group's errors, and has ended.
 func (d *diagnosis) hasDependencyRecovered(g *group, run failingRun) bool {
 	return slices.ContainsFunc(d.dependenciesOf(g), func(other *group) bool {
-		traffic := d.flows(d.nodes, other.flowIn)
+		traffic := d.table.groups[other.Name]
 		_, wasFailing := traffic.failing(run.until, groupShare)
 		_, isFailing := traffic.failing(d.Now, groupShare)
 		return wasFailing && !isFailing
 	})
-}
-
-// errorsHint is the remedy for failing requests. It also covers causes that have no finding yet, or none any more.
-func (d *diagnosis) errorsHint(g *group, run failingRun) string {
-	logs := "check the logs: paceline logs " + g.Name
-	if 2*run.Causes[causeStorageFull] > run.failed() {
-		return "delete keys, raise the quota or the nodes' --store-memory, or enlarge their disks; `paceline keyspace list` shows the usage, and `paceline durable list " + g.Name + " --biggest 10` its keys"
-	}
-
-	for _, n := range g.failingAt {
-		if d.Now.Sub(d.Reports[n.name].At) > overdueReport {
-			return "the requests fail at node " + n.name + ", which does not respond; check that node first"
-		}
-		if d.wasRecentlyAway(n) {
-			return "the requests have failed at node " + n.name + ", which was away for a moment; if they go on failing, " + logs
-		}
-	}
-
-	if other := d.recoveredDependency(g, run); other != nil {
-		return "group " + other.Name + ", on which it depends, has only just become healthy; if requests go on failing, " + logs
-	}
-	if 2*run.Causes[causeNoAnswer] > run.failed() {
-		return "`paceline durable turns " + g.Name + "` names the asked group, and says why its answers are missing"
-	}
-	if 2*run.Causes[causeNoTurn] > run.failed() {
-		return fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
-			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(g.Name), fsm.DurableDataName(g.Name), g.Name)
-	}
-	return "`paceline top` shows each instance's share; " + logs
 }
 
 // nodesWithErrors returns the nodes at which nearly all of a group's errors arose during a run: at the node's
@@ -251,7 +163,7 @@ func (d *diagnosis) nodesWithErrors(g *group, run failingRun) (list []*node) {
 
 	for _, proxy := range d.nodes {
 		for _, s := range d.Reports[proxy.name].Samples {
-			flow := g.flowIn(s)
+			flow := s.Groups[g.Name]
 			failed := flow.failed()
 			if failed == 0 || s.End <= run.from.Unix() || s.End > run.until.Unix() {
 				continue
@@ -295,8 +207,12 @@ func (d *diagnosis) findFailing(g *group, total series) (run failingRun, where s
 		return run, "", true
 	}
 
-	for k, n := range d.nodes {
-		part := d.flows(d.nodes[k:k+1], g.flowIn)
+	for _, n := range d.nodes {
+		part := series{}
+		for _, s := range d.samplesOf(n.name) {
+			part.add(s.End, s.Groups[g.Name])
+		}
+
 		run, is = part.failing(d.Now, partShare)
 		if is {
 			return run, " through node " + n.name, true
@@ -304,12 +220,12 @@ func (d *diagnosis) findFailing(g *group, total series) (run failingRun, where s
 	}
 
 	for _, i := range g.instances {
-		if !i.State.Active() || !d.troubledInstances[i.ID] {
+		if !i.State.Active() {
 			continue
 		}
 
-		part := d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
-		for end, f := range part {
+		part := series{}
+		for end, f := range d.table.instances[i.ID] {
 			// Only proxies with errors report an instance, so assume at least an even share of the requests.
 			// Errors beyond the group's were hidden from clients by retries.
 			part[end] = Flow{Requests: max(f.Requests, total[end].Requests/uint64(g.active)), Errors: min(f.Errors, total[end].failed())}
@@ -323,7 +239,7 @@ func (d *diagnosis) findFailing(g *group, total series) (run failingRun, where s
 	return failingRun{}, "", false
 }
 
-// mainCause describes the most frequent cause of errors; "" if the nodes are too old to count causes.
+// mainCause describes the most frequent cause of errors.
 func mainCause(f Flow) string {
 	if f.failed() < f.Errors {
 		f.Causes = maps.Clone(f.Causes)
@@ -352,7 +268,7 @@ func (g *group) servingSince() (since time.Time) {
 
 func requestsWaiting(d *diagnosis) {
 	for _, g := range d.groups {
-		total := d.troubledTraffic(g)
+		total := d.trafficOf(g)
 		if total == nil || g.healthy == 0 {
 			continue
 		}
@@ -369,8 +285,14 @@ func requestsWaiting(d *diagnosis) {
 		}
 
 		if len(queues) >= waitingSteps {
-			d.report(g.Name, time.Unix(since, 0).UTC(), d.overloadHint(g),
-				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], format.Count(g.healthy, "healthy instance"))
+			delete(d.result.SlowInstances, g.Name)
+
+			t := trouble{group: g, since: time.Unix(since, 0), hasQueue: true}
+			state := "has a queue"
+			if d.judge(t).helps {
+				state = "is overloaded"
+			}
+			d.reportTrouble(t, "", "group %s %s: %d requests are waiting for %s", g.Name, state, queues[0], format.Count(g.healthy, "healthy instance"))
 		}
 	}
 }
@@ -379,7 +301,7 @@ func requestsWaiting(d *diagnosis) {
 // only a warning, because a growing number of long polls looks the same until one of them ends.
 func requestsHanging(d *diagnosis) {
 	for _, g := range d.groups {
-		total := d.troubledTraffic(g)
+		total := d.trafficOf(g)
 		ends := total.newestFirst()
 		if len(ends) < waitingSteps || d.Now.Sub(time.Unix(ends[0], 0)) > reportMaxAge {
 			continue
@@ -395,8 +317,8 @@ func requestsHanging(d *diagnosis) {
 
 		first, pending := ends[steps-1], total[ends[0]].Pending
 		if pending >= total[first].Pending+minWaiting {
-			d.report(g.Name, time.Unix(first, 0).UTC(), "unless they are long polls, look for a deadlock or a dependency that hangs: paceline logs "+g.Name,
-				"group %s may have stopped responding: %d requests are pending, and more keep arriving", g.Name, pending)
+			d.reportTrouble(trouble{group: g, since: time.Unix(first, 0)}, "look for a deadlock or a dependency that hangs: paceline logs "+g.Name,
+				"group %s may have stopped responding: %d requests are pending, and more keep arriving, unless they are long polls", g.Name, pending)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis/shortfall"
 )
 
 // workKind has the words for a kind of scheduled work.
@@ -113,6 +114,11 @@ func workLate(d *diagnosis, g *groupWork) {
 
 	if len(nouns) > 0 {
 		cause, hint := explainDelay(g, total)
+		for _, kind := range g.kinds {
+			if run := d.slowStage(g.Name, kind.name, "program"); run.steps > 0 && total.Failing == 0 {
+				cause, hint = "its "+kind.noun+"s "+run.String(), shortfall.SlowDependencyRemedy(g.Name)
+			}
+		}
 		d.report(g.Name, time.Time{}, hint, "the %s of group %s are up to %s late, because %s",
 			strings.Join(nouns, " and "), g.Name, format.Duration(total.Delay.Round(time.Second)), cause)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/rounds"
 	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/witness"
@@ -388,6 +390,8 @@ type counters struct {
 	codes    [6]atomic.Uint64 // answers by class; 0 is none
 	inflight atomic.Int64
 	latency  measure.Histogram // until the head of the answer
+	// successes has the times of the responses below 400. Failures are often fast, and would hide a slowdown.
+	successes elapsed.Meter
 	// latencySum is the sum of what latency counts, in nanoseconds.
 	latencySum atomic.Uint64
 	received   atomic.Uint64
@@ -417,6 +421,9 @@ func (c *counters) count(status int, latency time.Duration) {
 	c.countLoad(latency)
 	c.latency.Observe(latency)
 	c.codes[codeClass(status)].Add(1)
+	if status > 0 && status < http.StatusBadRequest {
+		c.successes.Observe(latency)
+	}
 }
 
 // countLoad counts a response only as load and as a sign of life. Versions are compared by the statuses and the histogram.

@@ -3,6 +3,7 @@ package proxy
 import (
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/routing/internal/measure"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
@@ -41,6 +42,16 @@ func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 			c.Requests += unanswered
 			c.Errors += unanswered
 			visit(t.group, u.id, c)
+		}
+	}
+}
+
+// TakeTimes calls visit as [Proxy.Counts] does, with the times of the successes since its last call.
+func (p *Proxy) TakeTimes(visit func(group, instance string, t elapsed.Times)) {
+	for _, t := range p.plans.targets() {
+		visit(t.group, "", t.stats.successes.Take())
+		for _, u := range t.all {
+			visit(t.group, u.id, u.stats.successes.Take())
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -38,6 +39,12 @@ type TrafficCounter interface {
 	Ejections(visit func(group, instance, why string, age time.Duration))
 	Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool
 	Pending(visit func(group string, requests int))
+	TakeTimes(visit func(group, instance string, t elapsed.Times))
+}
+
+// TurnCounter reports the stages of a node's turns since its last call.
+type TurnCounter interface {
+	TakePhases(visit func(group, kind, phase string, successes elapsed.Times, failures uint64))
 }
 
 // Traffic records the traffic of this node, and adds up that of all nodes.
@@ -46,7 +53,9 @@ type Traffic struct {
 	cluster ClockCluster
 	proxy   TrafficCounter
 	own     history.History
-	samples atomic.Pointer[[]diagnosis.Sample]
+	turns   TurnCounter
+	past    diagnosis.Past
+	recent  atomic.Pointer[recentWork]
 
 	mu    sync.Mutex // held while the nodes are asked, so that others wait for the same answers
 	asked time.Time
@@ -54,9 +63,11 @@ type Traffic struct {
 	nodes map[string][]history.Step
 }
 
-// NewTraffic returns the client of a node. The counter is nil on a node without a proxy.
-func NewTraffic(node string, c ClockCluster, counter TrafficCounter) *Traffic {
-	return &Traffic{node: node, cluster: c, proxy: counter}
+// NewTraffic returns the client of a node. The counter is nil on a node without a proxy, and turns on one without a store.
+func NewTraffic(node string, c ClockCluster, counter TrafficCounter, turns TurnCounter) *Traffic {
+	t := &Traffic{node: node, cluster: c, proxy: counter, turns: turns, past: diagnosis.Past{}}
+	t.recent.Store(&recentWork{})
+	return t
 }
 
 // Serve responds with what this node has recorded.

@@ -1,37 +1,95 @@
 package remote
 
 import (
+	"cmp"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
 )
 
-// Samples returns this node's recent traffic for a diagnosis. The caller must not change it.
-func (t *Traffic) Samples() []diagnosis.Sample {
-	samples := t.samples.Load()
-	if samples == nil {
-		return nil
-	}
-	return *samples
+// maxParts bounds the instances and stages in a sample, and so the size of a report.
+const maxParts = 500
+
+// recentWork is a node's part of the diagnosis's table.
+type recentWork struct {
+	samples []diagnosis.Sample
+	usual   map[string]diagnosis.Usual
+}
+
+// Recent returns this node's recent work and its past. The caller must not change them.
+func (t *Traffic) Recent() ([]diagnosis.Sample, map[string]diagnosis.Usual) {
+	recent := t.recent.Load()
+	return recent.samples, recent.usual
 }
 
 // recordSample adds the step that has just been recorded to the samples.
 func (t *Traffic) recordSample(number int64) {
-	steps := t.own.Since(number - 1)
-	if t.proxy == nil || len(steps) == 0 {
+	steps, samples := t.own.Since(number-1), t.recent.Load().samples
+	isRepeated := len(samples) > 0 && stepOf(samples[len(samples)-1]) == number // the timer was early
+	if t.proxy == nil || len(steps) == 0 || isRepeated {
 		return
 	}
 
-	sample := SampleOf(steps[0])
-	AddUnserved(sample, steps[0], t.cluster.State())
-	if t.proxy != nil {
-		addDemand(sample, t.proxy)
+	state, sample := t.cluster.State(), SampleOf(steps[0])
+	AddUnserved(sample, steps[0], state)
+	addDemand(sample, t.proxy)
+	sample.Parts = BoundParts(t.takeTimes(sample, steps[0]))
+	t.recent.Store(&recentWork{diagnosis.AppendSample(samples, sample), t.past.Observe(sample, state, steps[0].Healthy)})
+}
+
+// takeTimes adds the groups' times to a sample, and returns each group's instances and stages.
+func (t *Traffic) takeTimes(sample diagnosis.Sample, step history.Step) map[string]map[string]diagnosis.Flow {
+	parts := map[string]map[string]diagnosis.Flow{}
+	add := func(group, name string, f diagnosis.Flow) {
+		if f.Requests == 0 {
+			return
+		}
+		if parts[group] == nil {
+			parts[group] = map[string]diagnosis.Flow{}
+		}
+		parts[group][name] = f
 	}
 
-	samples := diagnosis.AppendSample(t.Samples(), sample)
-	t.samples.Store(&samples)
+	t.proxy.TakeTimes(func(group, instance string, times elapsed.Times) {
+		if instance != "" {
+			add(group, instance, diagnosis.Flow{Requests: step.Instances[instance].Requests, Errors: step.Instances[instance].Errors, Times: times})
+		} else if f, has := sample.Groups[group]; has {
+			f.Times = times
+			sample.Groups[group] = f
+		}
+	})
+	if t.turns != nil {
+		t.turns.TakePhases(func(group, kind, phase string, times elapsed.Times, failures uint64) {
+			add(group, diagnosis.StageRow(group, kind, phase), diagnosis.Flow{Requests: uint64(times.Count) + failures, Errors: failures, Times: times})
+		})
+	}
+	return parts
+}
+
+// BoundParts joins the parts of as many whole groups as a sample may have, beginning with those that have the most slow responses.
+func BoundParts(byGroup map[string]map[string]diagnosis.Flow) map[string]diagnosis.Flow {
+	slow := map[string]float32{}
+	for group, parts := range byGroup {
+		for _, f := range parts {
+			slow[group] += f.Times.Count - f.Times.Quick
+		}
+	}
+
+	groups := slices.Sorted(maps.Keys(byGroup))
+	slices.SortStableFunc(groups, func(a, b string) int { return cmp.Compare(slow[b], slow[a]) })
+
+	kept := map[string]diagnosis.Flow{}
+	for _, group := range groups {
+		if len(kept)+len(byGroup[group]) <= maxParts {
+			maps.Copy(kept, byGroup[group])
+		}
+	}
+	return kept
 }
 
 // AddUnserved notes in a sample how many of each group's successful responses came from the proxy itself.
@@ -72,7 +130,7 @@ func addDemand(sample diagnosis.Sample, source TrafficCounter) {
 	})
 }
 
-// SampleOf converts a step for a diagnosis, which needs neither latencies nor instances without errors.
+// SampleOf converts a step for a diagnosis, with only the instances that have errors.
 func SampleOf(step history.Step) diagnosis.Sample {
 	sample := diagnosis.Sample{End: history.EndOf(step.Number).Unix(), Groups: map[string]diagnosis.Flow{}, Instances: map[string]diagnosis.Flow{}}
 	for name, f := range step.Groups {

@@ -9,8 +9,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/slowness"
 	"github.com/pacelinehq/paceline/internal/text/format"
-	"github.com/pacelinehq/paceline/sharding/slowness"
 )
 
 func (h *Handlers) getDrainStatus(c *api.Call) error {

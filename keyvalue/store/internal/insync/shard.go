@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/sharding/slowness"
+	"github.com/pacelinehq/paceline/internal/slowness"
 )
 
 // Shard is what the leader of a shard knows at one moment. Stores are named by their numbers.

@@ -1,7 +1,7 @@
 // Package slowness finds the replicas that keep taking much longer than their peers to acknowledge writes.
 //
 // All replicas of a shard get the same writes, so load and equally slow disks single out none of them. The package reads
-// no clock and takes no lock.
+// no clock and takes no lock. The diagnosis judges instances and groups by the same [Threshold].
 package slowness
 
 import (
@@ -15,22 +15,22 @@ const (
 	// Round is how often [Judge.EndRound] is to be called.
 	Round = time.Second
 
-	// A store is judged by its last keptRounds rounds with writes, if they are at most maxAge old.
-	keptRounds = 10
+	// KeptRounds is how many of its last rounds with writes a store is judged by, if they are at most maxAge old.
+	KeptRounds = 10
 	maxAge     = time.Minute
 )
 
-// threshold says in how many rounds a store must have taken how many times as long as its peers.
-type threshold struct {
-	rounds int
+// Threshold says in how many rounds a store must have taken how many times as long as its peers.
+type Threshold struct {
+	Rounds int
 	factor time.Duration
 }
 
 // The gap between the two keeps a store near the limit from leaving and joining in turns. A follower may have to finish
 // one sync before it begins the next, so a factor of 2 alone would not prove anything.
 var (
-	becomesSlow = threshold{rounds: 7, factor: 4}
-	staysSlow   = threshold{rounds: 4, factor: 2}
+	becomesSlow = Threshold{Rounds: 7, factor: 4}
+	staysSlow   = Threshold{Rounds: 4, factor: 2}
 )
 
 // CopiesBeside returns how many replicas must be in sync while a slow one is left out: two, even if minInSync allows one.
@@ -38,10 +38,19 @@ func CopiesBeside(minInSync int) int { return max(minInSync, 2) }
 
 // Exceeds reports whether a wait counts, and is far longer than those of at least half of the peers, and of both of two.
 func Exceeds(wait time.Duration, peers []time.Duration) bool {
-	return becomesSlow.isExceeded(wait, peers)
+	return becomesSlow.IsExceeded(wait, peers)
 }
 
-func (t threshold) isExceeded(wait time.Duration, peers []time.Duration) bool {
+// ThresholdFor returns the threshold for becoming slow, or the lower one for staying slow.
+func ThresholdFor(isSlow bool) Threshold {
+	if isSlow {
+		return staysSlow
+	}
+	return becomesSlow
+}
+
+// IsExceeded reports whether a wait counts, and is longer than the peers' median by the threshold's factor.
+func (t Threshold) IsExceeded(wait time.Duration, peers []time.Duration) bool {
 	return wait >= MinWait && len(peers) > 0 && wait >= t.factor*Median(peers)
 }
 
@@ -117,13 +126,11 @@ func (j *Judge) EndRound(self uint64, now time.Time) (slow map[uint64]time.Durat
 
 // isSlow decides about one store. Without peers to compare it with, the last verdict holds while its waits stay long.
 func (j *Judge) isSlow(store, self uint64) bool {
-	h, limit := j.byStore[store], becomesSlow
-	if h.isSlow {
-		limit = staysSlow
-	}
+	h := j.byStore[store]
+	limit := ThresholdFor(h.isSlow)
 
 	long := h.longRounds()
-	if len(long) < limit.rounds {
+	if len(long) < limit.Rounds {
 		return false
 	}
 
@@ -132,8 +139,8 @@ func (j *Judge) isSlow(store, self uint64) bool {
 		return h.isSlow
 	}
 
-	isUsual := func(r round) bool { return !limit.isExceeded(r.wait, peers) }
-	return len(slices.DeleteFunc(long, isUsual)) >= limit.rounds
+	isUsual := func(r round) bool { return !limit.IsExceeded(r.wait, peers) }
+	return len(slices.DeleteFunc(long, isUsual)) >= limit.Rounds
 }
 
 // peersOf returns the usual wait of each other store since some time, and whether any of them is not the judging one.
@@ -157,7 +164,7 @@ func (h *history) endRound(now time.Time) {
 		h.count = 0
 	}
 
-	h.rounds = h.rounds[max(0, len(h.rounds)-keptRounds):]
+	h.rounds = h.rounds[max(0, len(h.rounds)-KeptRounds):]
 	h.rounds = slices.DeleteFunc(h.rounds, func(r round) bool { return now.Sub(r.end) > maxAge })
 }
 

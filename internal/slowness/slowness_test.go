@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/sharding/slowness"
+	"github.com/pacelinehq/paceline/internal/slowness"
 )
 
 // phase is some rounds in which the stores 1, 2 and so on each take so many milliseconds; 0 for no write. Store 1 judges.

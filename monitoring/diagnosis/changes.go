@@ -1,0 +1,134 @@
+package diagnosis
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/slowness"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis/shortfall"
+)
+
+// wholeGroup returns what has changed for all instances. If nothing has, the cause is outside.
+func (d *diagnosis) wholeGroup(t trouble) verdict {
+	usual, overload := d.usualOf(t.Name), d.overloadOf(t.group)
+	asked, served := d.growthOfLoad(t, usual)
+	more, why := fmt.Sprintf("each instance gets %.1f times its usual requests", asked), "paceline group why "+t.Name
+	isRefusing, mayGrow := 2*t.errors.passedOn() > t.errors.failed(), overload.Failures == 0
+
+	deploy, other := d.rolloutBefore(t), d.slowDependency(t)
+	short, exhausted := d.faultOfAllNodes(t.group, cpuPressure, memoryPressure), d.exhaustedByAll(t.group)
+	outside := verdict{place: client.PlaceOutside, hint: shortfall.SlowDependencyRemedy(t.Name)}
+	if isRefusing {
+		outside.hint = "check what it calls, such as a database, a resolver or a provider, and its new log lines: " + why
+	}
+
+	switch {
+	case other != nil && deploy == nil && !isRefusing:
+		return verdict{place: client.PlaceDependency, cause: "group " + other.Name + ", on which it depends, is slow too",
+			hint: "first see: paceline group why " + other.Name, follows: identity{requestsSlow, other.Name}}
+	case served > 0 && mayGrow && !isRefusing:
+		return d.needsCapacity(t, client.PlaceLoad, fmt.Sprintf("each instance serves %.1f times its usual requests", served))
+	case usual.Requests == 0 && t.hasQueue && mayGrow:
+		return d.needsCapacity(t, "", "")
+	case deploy != nil:
+		return verdict{place: client.PlaceDeploy, cause: "this began with the deploy of " + deploy.To.String(),
+			hint: "if that is the cause, roll it back: paceline group rollback " + t.Name}
+	case asked > 0 && mayGrow:
+		return verdict{place: client.PlaceLoad, cause: more + ", but serves no more of them",
+			hint: "either it is too small, or clients repeat requests that a dependency holds up or fails; check that first: " + why}
+	case short != (identity{}) && !isRefusing:
+		return verdict{place: client.PlaceNode, cause: "all its nodes are short of CPU or memory", hint: slowNodeHint(short.name), follows: short}
+	case exhausted == client.ResourceCPU && mayGrow:
+		return d.needsCapacity(t, client.PlaceProgram, "its instances use nearly all their CPU, without more requests")
+	case exhausted != "":
+		return verdict{place: client.PlaceProgram, cause: "its instances use nearly all their " + exhausted, hint: "look for a leak, and for new log lines: " + why}
+	case !mayGrow:
+		outside.cause = "a trial with more instances failed, so the cause is probably outside the group"
+	case usual.Requests == 0 || !d.areMostAffected(t, usual):
+		return verdict{}
+	case overload.State == fsm.OverloadHelped:
+		outside.cause, outside.helps = "no deploy or added load explains it, so the cause is probably outside the group, but more instances have helped", true
+	case t.healthy == 1:
+		outside.cause = "no deploy or added load explains it, so the cause is in its only instance, or outside the group"
+	default:
+		outside.cause = "no instance, deploy or added load explains it, so the cause is probably outside the group"
+	}
+	return outside
+}
+
+// needsCapacity returns a verdict that advises more instances, unless the group leaves some of its own idle.
+func (d *diagnosis) needsCapacity(t trouble, place, cause string) verdict {
+	all := float64(d.table.groups[t.Name].sumSince(t.since).Requests)
+	for _, i := range t.instances {
+		if t.healthy > 1 && all >= minTimed && float64(d.table.parts[i.ID].sumSince(t.since).Requests) > busyShare*all {
+			return verdict{place: client.PlaceTiedLoad, cause: d.describe(i) + " gets nearly all its requests", hint: tiedLoadHint(i), instances: i.ID}
+		}
+	}
+
+	hint := cmp.Or(shortfall.GrowthRemedy(d.State, t.Group, d.Now), "add instances, or see what limits the size: paceline group why "+t.Name)
+	return verdict{place: place, cause: cause, hint: hint, helps: true}
+}
+
+// growthOfLoad returns how many times its usual requests, and its usual successes, each instance has lately had. Each is 0 unless
+// it is clearly more.
+func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64) {
+	traffic, from := d.table.groups[t.Name], latest(t.since, d.Now.Add(-recentWindow))
+	if len(traffic) == 0 || usual.Instances == 0 {
+		return 0, 0
+	}
+
+	f, margin := traffic.sumSince(from), moreLoad
+	if f.Waiting > 0 {
+		margin = fullLoad
+	}
+	steps := math.Ceil(time.Unix(traffic.newestFirst()[0], 0).Sub(from).Seconds() / Step.Seconds())
+	growth := func(count, perStep float32) float64 {
+		expected := float64(perStep/usual.Instances) * float64(max(t.healthy, 1)) * max(steps, 1)
+		if float64(count) <= margin*expected+2*math.Sqrt(expected) {
+			return 0
+		}
+		return float64(count) / expected
+	}
+	return growth(float32(f.Requests), usual.Requests), growth(f.Times.Count, usual.Times.Count)
+}
+
+// areMostAffected reports whether most instances differ from the past: by errors if the trouble has some, and otherwise by their times.
+func (d *diagnosis) areMostAffected(t trouble, usual Usual) bool {
+	affected := 0
+	for _, i := range t.instances {
+		times := d.table.parts[i.ID].sumSince(t.since).Times
+		isSlow := times.Count == 0 || slowness.ThresholdFor(true).IsExceeded(times.Typical(), []time.Duration{usual.Times.Typical()})
+		if d.table.instances[i.ID].sumSince(t.since).Errors > 0 || (i.Serves() && isSlow && t.errors.failed() == 0) {
+			affected++
+		}
+	}
+
+	areErrorsNew := t.errors.failed() >= loneErrors && usual.isExceededBy(t.errors.Flow)
+	return 2*affected > t.healthy && (areErrorsNew || t.errors.failed() == 0)
+}
+
+// rolloutBefore returns the deploy during or just after which a trouble began, or nil.
+func (d *diagnosis) rolloutBefore(t trouble) *fsm.Rollout {
+	r := d.State.LastRollout(t.Name)
+	if r == nil || r.From.IsZero() || r.Rollback || r.To != t.Release() {
+		return nil
+	}
+	if t.since.Before(r.StartedAt.Add(-batchSteps*Step)) || (!r.EndedAt.IsZero() && t.since.Sub(r.EndedAt) > justBefore) {
+		return nil
+	}
+	return r
+}
+
+// slowDependency returns a dependency that became slower than usual early enough to explain a trouble, or nil.
+func (d *diagnosis) slowDependency(t trouble) *group {
+	others := d.dependenciesOf(t.group)
+	if k := slices.IndexFunc(others, func(g *group) bool { return g.slow.steps > 0 && g.slow.since.Sub(t.since) <= detectionLag }); k >= 0 {
+		return others[k]
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Slowness is only a warning, and no cause of a problem: nothing is rolled back, replaced or kept because of it.
+const (
+	requestsSlow = "requests_slow"
+	nodeSlow     = "node_slow"
+)
+
+func requestsAreSlow(d *diagnosis) {
+	isAvoided := func(i *fsm.Instance) bool { return i.IsAvoided(d.Now) }
+	for _, g := range d.groups {
+		lacksPast := successes(d.trafficOf(g).sumSince(time.Time{})) >= minTimed && d.usualOf(g.Name).Requests == 0
+		switch {
+		case g.slow.steps > 0:
+			d.reportTrouble(trouble{group: g, since: g.slow.since}, "paceline group why "+g.Name, "group %s responds slowly: its requests %s", g.Name, g.slow)
+		case len(g.slowOnes) > 0:
+			d.reportTrouble(trouble{group: g, since: g.slowOnes[0].run.since}, "", "group %s responds slowly in part", g.Name)
+		case lacksPast || slices.ContainsFunc(g.instances, isAvoided): // an avoided instance may have too few responses to be judged
+			d.markUnknown(g.Name)
+		}
+	}
+}
+
+// nodesAreSlow reports the nodes on which instances of two groups are slow without more load.
+func nodesAreSlow(d *diagnosis) {
+	for n := range d.reportingNodes {
+		var groups []string
+		var since time.Time
+		for _, g := range d.groups {
+			if k := slices.IndexFunc(g.slowOnes, func(i slowInstance) bool { return i.Node == n.name && !i.hasMoreLoad() }); k >= 0 {
+				groups, since = append(groups, g.Name), earliest(since, g.slowOnes[k].run.since)
+			}
+		}
+
+		if len(groups) >= 2 {
+			d.report(n.name, since.UTC(), slowNodeHint(n.name), "node %s is slow: its instances of the groups %s take far longer than their peers%s",
+				n.name, listNames(groups), d.launchBefore(n.name, since))
+		}
+	}
+}
+
+// launchBefore names an instance that began on a node just before a time, and still runs. It ends a sentence, or is "".
+func (d *diagnosis) launchBefore(node string, since time.Time) string {
+	for _, i := range d.State.Instances.All() {
+		if lead := since.Sub(i.LaunchedAt); i.Node == node && i.State.Active() && lead > -Step && lead < recentWindow {
+			return "; instance " + i.ID + " of group " + i.Group + " started there just before"
+		}
+	}
+	return ""
+}
+
+func slowNodeHint(node string) string {
+	return "check the machine and its network, and what runs there: paceline instance list --node " + node + " -o wide; to move its work away: paceline node drain " + node
+}
