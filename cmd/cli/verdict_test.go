@@ -68,7 +68,10 @@ limit    instance web-01 uses 99% of its CPU
 web stays
 hint   ` + advice},
 		"a slow instance": {
-			&client.Verdict{Symptom: "slow", Place: client.PlaceInstance, Cause: "one\ninstance", Hint: "replace it", Instances: []string{"web-07"}, Rows: rows},
+			&client.Verdict{
+				Symptom: "slow", Place: client.PlaceInstance, Cause: "one\ninstance", Instances: []string{"web-07"}, Rows: rows,
+				Hint: "replace it; details: paceline group why web",
+			},
 			`symptom  slow
 cause    one\ninstance
 hint     replace it

@@ -64,7 +64,8 @@ func serveLogs(t *testing.T, all ...[]string) *client.Client {
 			first := time.UnixMilli(since).UTC().Format(time.RFC3339)
 			lines = slices.DeleteFunc(lines, func(line string) bool { return line[0] != '-' && line < first })
 		}
-		if tail, _ := strconv.Atoi(r.FormValue("tail")); r.FormValue("offset") == "" {
+		if r.FormValue("offset") == "" {
+			tail, _ := strconv.Atoi(r.FormValue("tail"))
 			lines = lines[max(0, len(lines)-tail):]
 		}
 		_, _ = io.WriteString(w, strings.Join(lines, ""))

@@ -29,7 +29,7 @@ func groupWhy(env *command.Env) *cobra.Command {
 	var watch *bool
 	cmd := env.Verb("why NAME", "Explain a group's size, and why its requests are slow or fail", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			verdicts := verdictPrinter{out: env.Out, client: c}
+			verdicts := verdictPrinter{out: env.Out, client: c, group: args[0]}
 			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *client.Why) error {
 				if !env.Out.ForPeople() {
 					return env.Out.EncodeTo(w, why)

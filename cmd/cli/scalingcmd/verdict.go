@@ -28,6 +28,7 @@ const (
 type verdictPrinter struct {
 	out    *output.Printer
 	client *client.Client
+	group  string
 
 	line       *logs.FrequentLine
 	lineReadAt time.Time
@@ -48,7 +49,7 @@ func (p *verdictPrinter) print(ctx context.Context, w io.Writer, v *client.Verdi
 		p.lineReadAt = time.Now()
 	}
 
-	lines := [][2]string{{"symptom", v.Symptom}, {"since", p.out.Moment(v.Since)}, {"cause", v.Cause}, {"hint", v.Hint}}
+	lines := [][2]string{{"symptom", v.Symptom}, {"since", p.out.Moment(v.Since)}, {"cause", v.Cause}, {"hint", withoutReferral(v.Hint, p.group)}}
 	for _, r := range near {
 		lines = append(lines, [2]string{"limit", describeUse(r)})
 	}
@@ -60,6 +61,15 @@ func (p *verdictPrinter) print(ctx context.Context, w io.Writer, v *client.Verdi
 	if v.Symptom != "" {
 		printRows(w, shownRows(v))
 	}
+}
+
+// withoutReferral removes the end of a finding's hint that refers to the very command that prints it.
+func withoutReferral(hint, group string) string {
+	hint, refers := strings.CutSuffix(hint, "paceline group why "+group)
+	if !refers {
+		return hint
+	}
+	return strings.TrimSuffix(strings.TrimSuffix(hint, ": "), "; details")
 }
 
 // nearLimits returns the first few resources that are almost used up, or will be soon. Busy CPUs count only beside a symptom.

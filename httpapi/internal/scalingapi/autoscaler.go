@@ -20,7 +20,8 @@ func (h *Handlers) AutoscalerRoutes() []*api.Route {
 	const tag, group = "policies", "/v1/groups/{group}"
 	list := []*api.Route{
 		{ID: "get-why", Method: http.MethodGet, Path: group + "/why", Tag: "why", Summary: "Explain a group's size, and why its requests are slow or fail",
-			Access: api.Viewer, Read: true, Answer: client.Why{}, Handle: h.getWhy},
+			Access: api.Viewer, Read: true, Answer: client.Why{}, Handle: h.getWhy,
+			Query: []api.Param{{Name: "verdict", Kind: "boolean", Doc: "Set to false to skip the verdict, which costs as much as the cluster's status."}}},
 		{ID: "list-suspensions", Method: http.MethodGet, Path: "/v1/autoscaler/suspensions", Tag: tag, Summary: "List active suspensions",
 			Access: api.Viewer, Read: true, Paged: true, Answer: client.List[fsm.Suspension]{}, Handle: listSuspensions},
 	}
@@ -54,7 +55,11 @@ func (h *Handlers) getWhy(c *api.Call) error {
 		}
 	}
 
-	why := client.Why{Why: policy.Explain(g.Name, b, shadows, now), Verdict: h.deps.Verdict(c, s, g.Name)}
+	why := client.Why{Why: policy.Explain(g.Name, b, shadows, now)}
+	if c.Query.Get("verdict") == "" || c.Query.Flag("verdict") {
+		why.Verdict = h.deps.Verdict(c, s, g.Name)
+	}
+
 	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsPinned { // Explain has named that limit with its remedy
 		why.Held = append(why.Held, held.Given(why.Verdict).String())
 	}
