@@ -219,7 +219,7 @@ func guestsOf(group string, count int) []*guest {
 	return guests
 }
 
-// keepVisiting has each guest send one request after the other, at most one in each interval, through one of some nodes.
+// keepVisiting has each guest send one request after the other, at most one in each interval, through some nodes in turn.
 func (d *day) keepVisiting(guests []*guest, interval time.Duration, nodes ...*node) *outcomes {
 	o := &outcomes{}
 	ctx := d.t.Context()
@@ -229,9 +229,9 @@ func (d *day) keepVisiting(guests []*guest, interval time.Duration, nodes ...*no
 	for k, g := range guests {
 		visits.Go(func() {
 			pause := interval * time.Duration(k) / time.Duration(len(guests))
-			for async.Sleep(ctx, pause) {
+			for turn := k; async.Sleep(ctx, pause); turn++ {
 				began := time.Now()
-				_, err := g.get(ctx, nodes[k%len(nodes)], "/")
+				_, err := g.get(ctx, nodes[turn%len(nodes)], "/")
 				o.add(err)
 				pause = max(interval-time.Since(began), time.Millisecond)
 			}
