@@ -296,7 +296,7 @@ func (d *day) isSized(group string, least, most int) func() error {
 	}
 }
 
-func (d *day) why(group string) *fsm.Why {
+func (d *day) why(group string) *client.Why {
 	d.t.Helper()
 	why, err := d.reader.Why(d.t.Context(), group)
 	must(d.t, err)
