@@ -14,7 +14,7 @@ import (
 // The records were decided by the code of each release, for simulated groups with every type of policy,
 // fixed parts, missing samples and overloads. They cannot be made again by a later version.
 func TestDecisionsOfARelease(t *testing.T) {
-	for _, release := range []string{"0.4.0", "0.5.0"} {
+	for _, release := range []string{"0.4.0", "0.5.0", "0.8.0"} {
 		t.Run(release, func(t *testing.T) { replayRecords(t, "testdata/"+release+".jsonl.gz") })
 	}
 }
