@@ -60,7 +60,7 @@ type Overload struct {
 
 // Pace is the best throughput and response time of a group's last minutes without an overload.
 type Pace struct {
-	// Requests is the successful responses per second, and Seconds the time in flight for each.
+	// Requests is the successful responses per second, and Seconds the mean response time.
 	Requests float64 `json:"requests,omitempty"`
 	Seconds  float64 `json:"seconds,omitempty"`
 	// SlowedAt is when an overload began in which the group completed fewer requests than this, in seconds of Unix time.

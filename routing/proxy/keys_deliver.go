@@ -42,6 +42,7 @@ func (x *exchange) deliver() (status int, err error) {
 		}
 		if x.shard.isBackground() {
 			x.recordAlarm(x.judgeAlarm(a))
+			x.noteTask(a, took)
 			x.step = x.attempts.Next(a.outcome, retry.Allowance{})
 			continue
 		}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/witness"
@@ -23,6 +24,26 @@ func (p *Proxy) Owners() map[string]silence.Seen {
 		}
 	}
 	return owners
+}
+
+// hungTaskTime is the time from which a task that fails counts as hung. A program's own timeout often precedes the task's.
+const hungTaskTime = 5 * time.Second
+
+// HungTasks calls visit for each service of which a task has timed out, or failed after a long wait, within some time.
+func (p *Proxy) HungTasks(within time.Duration, visit func(group string)) {
+	for _, t := range p.plans.targets() {
+		if at := time.Duration(t.taskHungAt.Load()); at != 0 && p.clock.Now()-at <= within {
+			visit(t.group)
+		}
+	}
+}
+
+// noteTask records a task that has hung. That is not held against its owner, because tasks wait for other servers.
+func (x *exchange) noteTask(a keyAttempt, took time.Duration) {
+	hasHung := a.outcome == retry.TimedOut || (took >= hungTaskTime && x.judgeAlarm(a) == alarmFailed)
+	if x.shard.isTask() && hasHung {
+		x.t.taskHungAt.Store(int64(x.now()))
+	}
 }
 
 // noteNoConnection records an attempt that has got no connection. A frozen owner accepts none once its backlog is full.

@@ -33,6 +33,7 @@ type service struct {
 	// held counts the requests in retry.WaitForOwner, and atFullOwners those of them whose owner is at its limit.
 	held, atFullOwners atomic.Int64
 	handledAlarms      atomic.Uint64 // which stats does not count
+	taskHungAt         atomic.Int64  // see noteTask
 	tenures            tenureWatch
 	conns              atomic.Int64
 	turns              atomic.Uint64 // draws from [fsm.SequencePoint]
@@ -70,7 +71,8 @@ type eventCounters struct {
 	badCookies     atomic.Uint64
 	shardRefusals  atomic.Uint64
 	assetsFound    atomic.Uint64 // on another version
-	ownResponses   atomic.Uint64 // refusals and redirects with a status below 500
+	ownResponses   atomic.Uint64 // refusals and redirects with a status below 500, unless throttled counts them
+	throttled      atomic.Uint64 // admitted requests that have got 429, from the proxy or an instance
 	denied         [numDenials]atomic.Uint64
 	failed         [problem.NumCauses]atomic.Uint64 // see failuresByCause
 }

@@ -62,6 +62,9 @@ func (x *exchange) record() {
 		status = http.StatusAccepted
 	}
 	x.t.stats.count(status, x.latency)
+	if status == http.StatusTooManyRequests {
+		x.t.events.throttled.Add(1)
+	}
 	x.t.stats.received.Add(uint64(max(x.received, 0)))
 	if x.upload != nil {
 		x.t.stats.sent.Add(uint64(max(x.upload.n, 0)))
@@ -77,14 +80,12 @@ func (x *exchange) record() {
 // countOwnResponse keeps the proxy's own refusal of an admitted request out of the instances' throughput. Unless a full queue
 // is the reason, the request is no load either, because no instance would have got it.
 func (x *exchange) countOwnResponse(status int) {
-	if status >= http.StatusInternalServerError {
+	if status >= http.StatusInternalServerError || status == http.StatusTooManyRequests {
 		return
 	}
 
 	x.t.events.ownResponses.Add(1)
-	if status != http.StatusTooManyRequests {
-		x.w.visit.t.arrivals.Retract()
-	}
+	x.w.visit.t.arrivals.Retract()
 }
 
 // log records a request that was admitted.

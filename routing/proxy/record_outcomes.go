@@ -27,7 +27,7 @@ func (s *service) outcomesAt(now time.Duration) outcomeMark {
 	for class := 1; class < 5; class++ {
 		m.completed += s.stats.codes[class].Load()
 	}
-	m.completed -= min(m.completed, s.events.ownResponses.Load())
+	m.completed -= min(m.completed, s.events.ownResponses.Load()+s.events.throttled.Load()+s.stats.grpcErrors.Load())
 	m.completed += s.handledAlarms.Load()
 	return m
 }
@@ -63,9 +63,9 @@ func (s *service) outcomeRates(now, window time.Duration) (completed, timedOut f
 	return float64(to.completed-min(from.completed, to.completed)) / seconds, timedOut / seconds
 }
 
-// Outcomes calls visit for each service with two rates per second, over about a window: instances' responses other than 5xx,
-// and requests that timed out, found the queue full or were abandoned by many clients. It builds on regular
-// calls of [Proxy.Sample].
+// Outcomes calls visit for each service with two rates per second, over about a window: instances' responses other than 5xx, 429
+// and gRPC's server errors, and requests that timed out, found the queue full or were abandoned by many clients. It builds on
+// regular calls of [Proxy.Sample].
 func (p *Proxy) Outcomes(window time.Duration, visit func(group string, completed, timedOut float64)) {
 	pl := p.plans.current.Load()
 	if pl == nil {

@@ -31,7 +31,9 @@ func (f *fleet) wantOutcomes(t *testing.T, completes, timesOut bool) {
 }
 
 func TestOutcomesLeaveOutFastErrors(t *testing.T) {
-	for status, completes := range map[int]bool{http.StatusOK: true, http.StatusNotFound: true, http.StatusInternalServerError: false} {
+	for status, completes := range map[int]bool{
+		http.StatusOK: true, http.StatusNotFound: true, http.StatusTooManyRequests: false, http.StatusInternalServerError: false,
+	} {
 		f := newSampledFleet(t, fsm.Timeouts{})
 		f.handler("i1", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
 		f.ask(get)

@@ -6,16 +6,17 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// SessionLoads calls visit for each instance that could get a new sticky session, if its service has had requests. It
-// passes the requests of about the last 10 s, and how many were in flight at a time; both include the open ones. It builds
-// on regular calls of [Proxy.Sample].
+// SessionLoads calls visit for each instance that could get load, if sticky sessions or a hash tie the requests of its
+// service, and it has had some. It passes the requests of about the last 10 s, and how many were in flight at a time; both
+// include the open ones. It builds on regular calls of [Proxy.Sample].
 func (p *Proxy) SessionLoads(visit func(group, instance string, requests, concurrency float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
 
 	isUsed := func(u *upstream) bool { return u.usage.Responses >= 1 || u.stats.inflight.Load() > 0 }
 	for _, t := range p.plans.targets() {
-		if t.spec.Stickiness.Strategy != fsm.StickyTable || !slices.ContainsFunc(t.ups, isUsed) {
+		isTied := t.spec.Stickiness.Strategy == fsm.StickyTable || t.spec.Hash() != ""
+		if !isTied || !slices.ContainsFunc(t.ups, isUsed) {
 			continue
 		}
 

@@ -1,6 +1,10 @@
 package proxy_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
 
 func TestSessionLoadsShowIdleInstances(t *testing.T) {
 	f := newStickyFleet(t, sticky)
@@ -23,5 +27,24 @@ func TestSessionLoadsShowIdleInstances(t *testing.T) {
 	got := loads()
 	if len(got) != 3 || got[at] == 0 || got["b"]+got["c"]+got["d"] != got[at] {
 		t.Errorf("the session is at %s, and the loads are %v", at, got)
+	}
+}
+
+func TestSessionLoadsCoverAHash(t *testing.T) {
+	for policy, want := range map[string]int{fsm.BalanceIPHash: 2, fsm.BalanceRandom: 0} {
+		f := newFleet(t, fsm.Service{Balancer: fsm.Balancer{Policy: policy}})
+		f.handler("i1", echo)
+		f.handler("i2", echo)
+		f.sync()
+		for range 5 {
+			f.ask(get)
+		}
+
+		got := 0
+		f.p.Sample("n1", func(string, string, string, float64) {})
+		f.p.SessionLoads(func(string, string, float64, float64) { got++ })
+		if got != want {
+			t.Errorf("%s: %d instances have a load, want %d", policy, got, want)
+		}
 	}
 }

@@ -53,6 +53,12 @@ func TestATaskThatTheProxyGivesUpNamesItsOwner(t *testing.T) {
 			if lost, isLost := errors.AsType[*durablekeys.LostError](err); !isLost || lost.Instance != "n" || fsm.KindOf(err) != c.want {
 				t.Errorf("got %#v, want the loss of n with the kind %s", err, c.want)
 			}
+
+			hasHung := false
+			f.p.HungTasks(time.Hour, func(string) { hasHung = true })
+			if c.want == durablekeys.TimedOut && !hasHung {
+				t.Error("the task is not reported as hung")
+			}
 		})
 	}
 }

@@ -168,10 +168,11 @@ func (s *Sampler) Since(since time.Time) []scaling.MetricSample {
 	return list
 }
 
-// groupsWithDeliveryTimeouts returns the groups to which this node has sent an alarm or a message that timed out within
-// the last minute.
+// groupsWithDeliveryTimeouts returns the groups to which this node has sent an alarm, a message or a task that timed out
+// or hung within the last minute.
 func (s *Sampler) groupsWithDeliveryTimeouts() map[string]bool {
 	state, groups := s.cfg.State(), map[string]bool{}
+	s.cfg.Proxy.HungTasks(time.Minute, func(group string) { groups[group] = true })
 	for id, seen := range s.cfg.Proxy.Owners() {
 		i, exists := state.Instances.Get(id)
 		if !exists || seen.LostAlarm == 0 {
