@@ -63,6 +63,8 @@ type member struct {
 	// isStarting is set until it is first healthy, and startingFor is the time since its launch.
 	isStarting  bool
 	startingFor time.Duration
+	// isAvoided is set while it gets no new sessions or shards for being slow, and while it gets few afterwards.
+	isAvoided bool
 	// parts are its samples of the metric that is being read, and newest is the last of them.
 	parts  mean
 	newest *MetricSample
@@ -83,6 +85,7 @@ func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
 		c.hasUnmeasured = c.hasUnmeasured || s.IsOnDownNode(i)
 		m := member{id: id, serves: i.Serves(), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(compare.Later(i.HealthyAt, i.Since))}
 		m.isStarting, m.startingFor = i.State.Active() && i.HealthyAt.IsZero() && !m.serves, c.now.Sub(i.LaunchedAt)
+		m.isAvoided = i.IsAvoided(c.now.Add(-fsm.TryFor))
 		if c.members = append(c.members, m); m.serves {
 			c.serving, c.weights = c.serving+1, c.weights+m.weight
 			if i.Protection.InForce(c.now) {

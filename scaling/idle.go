@@ -2,7 +2,7 @@ package scaling
 
 import "github.com/pacelinehq/paceline/fsm"
 
-// What the proxies report of each instance of a group with sticky sessions.
+// What the proxies report of each instance of a group with sticky sessions or a hash.
 const (
 	sampleSessionRequests    = "@sessionRequests"
 	sampleSessionConcurrency = "@sessionConcurrency"
@@ -23,12 +23,12 @@ func (c *census) isSticky() bool {
 	return c.group.Service != nil && c.group.Service.Stickiness.Strategy == fsm.StickyTable
 }
 
-// countIdle counts the healthy instances that sticky sessions leave without load. An instance must have both few requests
-// and few in flight, because requests differ in cost. If in doubt, none is idle: a group that is too small does more harm
+// countIdle counts the healthy instances that sticky sessions or a hash leave without load. An instance must have both few
+// requests and few in flight, because requests differ in cost. If in doubt, none is idle: a group that is too small does more harm
 // than one that is too large.
-func (c *census) countIdle() (idle int) {
+func (c *census) countIdle(o *fsm.Observation) (idle int) {
 	isSplit := !c.split.IsZero() || c.hasControl // new sessions may not get to an idle instance
-	if !c.isSticky() || isSplit || c.lacksProxy() {
+	if (!o.Sticky && o.Hash == "") || isSplit || c.lacksProxy() {
 		return 0
 	}
 
@@ -38,8 +38,8 @@ func (c *census) countIdle() (idle int) {
 		return 0
 	}
 
-	for k := range c.members {
-		if c.members[k].serves && hasFew[k] && holdsFew[k] {
+	for k, m := range c.members {
+		if m.serves && !m.isAvoided && hasFew[k] && holdsFew[k] {
 			idle++
 		}
 	}

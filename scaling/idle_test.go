@@ -29,7 +29,7 @@ func TestIdleInstances(t *testing.T) {
 		"ejected":          {fsm.StickyTable, "n1 n2" + hot + sessionLoad("n1", "i2", "60", "9"), 0},
 		"too few requests": {fsm.StickyTable, "n1 n2" + sessionLoad("n1", "i1", "4", "1") + unused, 0},
 		"a silent proxy":   {fsm.StickyTable, "n1" + hot + unused, 0},
-		"hashed sessions":  {fsm.StickyHash, "n1 n2" + hot + unused, 0},
+		"hashed sessions":  {fsm.StickyHash, "n1 n2" + hot + unused, 2},
 		"no longer sticky": {fsm.StickyStateless, "n1 n2" + hot + unused, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -39,6 +39,57 @@ func TestIdleInstances(t *testing.T) {
 			o := c.observe(t, literal{}, fsm.Observation{}, k.samples)
 			if o.Idle != k.want || o.Sticky != (k.strategy == fsm.StickyTable) {
 				t.Errorf("%s: %d instances are idle, want %d; sticky is %t", name, o.Idle, k.want, o.Sticky)
+			}
+		})
+	}
+}
+
+func TestWhatTiesTheLoadIsObserved(t *testing.T) {
+	samples := "n1 n2" + sessionLoad("n1", "i1", "66", "30") + sessionLoad("n1", "i2", "0", "0") + sessionLoad("n1", "i3", "0", "0")
+	for _, k := range []struct {
+		balancer fsm.Balancer
+		hash     string
+		idle     int
+	}{
+		{fsm.Balancer{Policy: fsm.BalanceIPHash}, "address", 2},
+		{fsm.Balancer{Policy: fsm.BalanceHash, HashOn: "header:Tenant"}, "header:Tenant", 2},
+		{fsm.Balancer{Policy: fsm.BalanceIPHash, BoundedLoadPercent: 125}, "", 0},
+		{fsm.Balancer{}, "", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, web := warmAndCold(t), routed(group("web", 3, 0, 9))
+			web.Group.Service.Balancer = k.balancer
+			c.must(t, web)
+			if o := c.observe(t, literal{}, fsm.Observation{}, samples); o.Hash != k.hash || o.Idle != k.idle {
+				t.Errorf("%+v: the hash is %q, and %d instances are idle", k.balancer, o.Hash, o.Idle)
+			}
+		})
+	}
+}
+
+func TestAnAvoidedInstanceIsNotIdle(t *testing.T) {
+	samples := "n1 n2" + sessionLoad("n1", "i1", "66", "30") + sessionLoad("n1", "i2", "60", "30") + sessionLoad("n1", "i3", "0", "0")
+	synctest.Test(t, func(t *testing.T) {
+		c, web := warmAndCold(t), routed(group("web", 3, 0, 9))
+		web.Group.Service.Stickiness.Strategy = fsm.StickyTable
+		c.must(t, web)
+		before := c.observe(t, literal{}, fsm.Observation{}, samples).Idle
+		c.must(t, fsm.AvoidInstances{Term: 1, Begin: []string{"i3"}})
+		if after := c.observe(t, literal{}, fsm.Observation{}, samples).Idle; before != 1 || after != 0 {
+			t.Errorf("%d instances were idle, and %d are", before, after)
+		}
+	})
+}
+
+func TestRequestsWithoutASuccessAreObserved(t *testing.T) {
+	for samples, want := range map[string]bool{
+		"n1 n2": false, "n1 n2 n1/@proxy/requests=6": true, "n1 n2 n1/@proxy/requests=6 n2/@proxy/proxy.completed=1": false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := warmAndCold(t)
+			c.must(t, routed(group("web", 3, 0, 9)))
+			if got := c.observe(t, literal{}, fsm.Observation{}, samples).NoneCompleted; got != want {
+				t.Errorf("%s: got %t", samples, got)
 			}
 		})
 	}

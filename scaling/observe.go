@@ -115,7 +115,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 	o.SlowScaleIn = r.slowScaleIn(s)
 	o.Connected = r.isConnected()
 	o.Sticky = r.isSticky()
-	o.Idle = r.countIdle()
+	o.Idle = r.countIdle(&o)
 	r.markSaturation(s, &o)
 	if r.weights > float64(r.serving) {
 		o.Weight = policy.Round(r.weights / float64(r.serving))

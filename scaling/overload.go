@@ -18,9 +18,12 @@ const MetricLimited = "@limited"
 // observeOverload adds what a trial is judged by, whichever metrics the policies use.
 func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 	var completed, timedOut, limited float64
+	hasArrivals := false
 	for _, m := range c.samples {
 		switch {
 		case m.Instance != FromProxy:
+		case m.Metric == "requests":
+			hasArrivals = true
 		case m.Metric == sampleCompleted:
 			completed += m.Value
 		case m.Metric == sampleTimedOut:
@@ -34,7 +37,9 @@ func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 
 	o.Completed, o.TimedOut = policy.Round(completed), policy.Round(timedOut)
 	o.RollingOut = s.ActiveRollout(c.group.Name) != nil
-	if s.Level() >= fsm.LevelDefaults { // earlier releases cannot unpack a round that has it
+	if s.Level() >= fsm.LevelDefaults { // earlier releases cannot unpack a round that has these
 		o.Limited = policy.Round(limited)
+		o.Hash = c.group.Service.Hash()
+		o.NoneCompleted = hasArrivals && completed == 0 && c.group.Service.CountsResponses()
 	}
 }

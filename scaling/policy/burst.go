@@ -46,7 +46,7 @@ func ObserveBurst(b *fsm.Basis, at time.Time, serving int, demand fsm.Burst) fsm
 	last := &b.Memory.Last
 	return fsm.Observation{
 		At: at, Interval: last.Interval, Readings: last.Readings, Serving: serving, Weight: last.Weight, Startup: last.Startup,
-		SlowScaleIn: last.SlowScaleIn, Shards: last.Shards, Sticky: last.Sticky, Idle: last.Idle,
+		SlowScaleIn: last.SlowScaleIn, Shards: last.Shards, Sticky: last.Sticky, Idle: last.Idle, Hash: last.Hash,
 		Burst: fsm.Burst{Requests: Round(demand.Requests), Waiting: Round(demand.Waiting)},
 	}
 }

@@ -108,7 +108,12 @@ func (d *decider) noteDistortion() {
 	}
 
 	o.Distorted = true
-	if d.Capacity.At >= o.Since {
+	d.forgetCapacitySince(o.Since)
+}
+
+// forgetCapacitySince drops a capacity that was learned at or after a time, in seconds of Unix time.
+func (d *decider) forgetCapacitySince(since int64) {
+	if d.Capacity.At >= since {
 		d.Capacity = fsm.LearnedCapacity{}
 	}
 }

@@ -45,7 +45,9 @@ const (
 	rulesOfState = 3
 	// rulesOfPinnedLoad has added sessions.go, frozen shard maps, distorted overloads, and periods that end early.
 	rulesOfPinnedLoad = 4
-	newestRules       = rulesOfPinnedLoad
+	// rulesOfOutages has added relief.go, slowdown.go, and load that a hash ties to instances.
+	rulesOfOutages = 5
+	newestRules    = rulesOfOutages
 )
 
 // decider is an evaluation in the making.

@@ -36,7 +36,7 @@ func (d *decider) measureTraffic() traffic {
 		completed: d.Completed, timedOut: d.TimedOut, known: !requests.Partial,
 		seconds: min(max(d.At.Sub(last.At).Seconds(), 0), d.interval()),
 	}
-	if t.completed == 0 && t.timedOut == 0 { // pushed metrics have no count of responses
+	if t.completed == 0 && t.timedOut == 0 && !d.NoneCompleted { // pushed metrics have no count of responses
 		t.completed = max(0, t.arriving-(t.waiting-min(waitingAt(&last.Observation), maxTotal))/d.interval())
 	}
 	if d.Serving < last.Serving { // the responses came from more instances than are left
@@ -60,7 +60,7 @@ func (d *decider) trackOverload() {
 		return
 	}
 
-	d.traffic, d.Capacity = d.measureTraffic(), last.Capacity
+	d.traffic, d.Capacity, d.Usual = d.measureTraffic(), last.Capacity, last.Usual
 	d.reviseCapacity()
 	if b.Suspension("", d.At) != nil {
 		return
@@ -71,6 +71,7 @@ func (d *decider) trackOverload() {
 	if last.Overload.State != "" && d.From == last.To && age >= 0 && age <= max(overloadEndsAfter, 3*d.Interval.Std()) {
 		d.Overload = last.Overload
 		d.keepSteps()
+		d.traffic.overloaded = d.traffic.overloaded || d.hasHiddenQueue()
 	}
 
 	switch {
@@ -82,6 +83,7 @@ func (d *decider) trackOverload() {
 		d.pauseOverload()
 	}
 	d.noteDistortion()
+	d.trackPace()
 }
 
 // keepSteps adds to the floor what a step policy has just added, so that undoing a trial leaves it.
@@ -122,6 +124,7 @@ func (d *decider) continueOverload() {
 
 	if o.TrialAt == 0 && d.Serving <= o.BaseSize { // the policies may reach the limit before any trial
 		o.BaseThroughput = Round(d.traffic.completed)
+		d.noteInFlight()
 	}
 
 	if o.State == fsm.OverloadTrial {
@@ -140,6 +143,8 @@ func (d *decider) pauseOverload() {
 	hasJustEnded := o.LastAt == d.basis.Memory.Last.At.Unix()
 	switch {
 	case o.State != fsm.OverloadTrial || d.Serving <= o.Before.Serving:
+	case d.Rules >= rulesOfOutages:
+		d.judgeRelief(hasJustEnded)
 	case !d.hasClearlyEnded():
 		if hasJustEnded {
 			o.After.Serving = d.Serving
@@ -154,6 +159,8 @@ func (d *decider) pauseOverload() {
 	switch {
 	case o.Distorted || d.hasDeliveryTimeouts():
 	case o.State == fsm.OverloadHelped && hasJustEnded:
+		d.learnCapacity()
+	case d.awaitsLastingRelief() && hasJustEnded && d.hasClearlyEnded(): // at once, for the load may still be rising
 		d.learnCapacity()
 	case d.hasOutgrownOverload():
 		d.learnTentatively()
@@ -182,7 +189,7 @@ func (d *decider) allowForOverload() {
 
 	switch {
 	case o.State == "":
-	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && !d.hasClearlyEnded():
+	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && (!d.hasClearlyEnded() || d.awaitsLastingRelief()):
 		d.raiseNeed(phrase.LimitOverload, d.From)
 	case o.State == fsm.OverloadUndone || !d.traffic.overloaded:
 		d.raiseNeed(phrase.LimitOverload, min(d.floor(), d.From))

@@ -11,8 +11,34 @@ import (
 
 // A sticky session stays on its instance, so an added instance gets only new sessions. While one instance is idle, new
 // sessions have capacity, and further instances would be idle too. Like the limits of shards, this only holds growth back.
+//
+// A hash ties load too, but growth moves it: two busy tenants of one instance may part. So a hash holds the policies
+// back, while trials still test it, with their back-off.
 
-func (d *decider) hasIdleInstance() bool { return d.Rules >= rulesOfPinnedLoad && d.Idle > 0 }
+// tiedIdleShare is the share of the instances that a hash must leave idle. Chance leaves a few of a large group idle.
+const tiedIdleShare = 1.0 / 3
+
+// hasIdleInstance reports whether sessions or a hash keep the load away from some instances.
+func (d *decider) hasIdleInstance() bool {
+	if d.Rules < rulesOfPinnedLoad || d.Idle == 0 {
+		return false
+	}
+
+	last := &d.basis.Memory.Last
+	hasGrownInVain := max(d.Overload.Failures, last.Overload.Failures) > 0 && last.Usual.SlowedAt == 0
+	switch {
+	case d.Hash == "":
+		return true
+	case d.routesByShard(): // new instances are idle until shards have moved, and the limits of shards.go say more
+		return hasGrownInVain && !d.isFrozen() && !d.hasDominantShard() && d.Serving < d.Shards.Count
+	}
+	return hasGrownInVain || float64(d.Idle) >= tiedIdleShare*float64(d.Serving)
+}
+
+// mayRehash reports whether a trial may test a hash. Any recent growth has done so already.
+func (d *decider) mayRehash() bool {
+	return d.Hash != "" && d.hasIdleInstance() && d.At.Sub(d.basis.Memory.GrewAt) >= d.backoffAfter(0)
+}
 
 // limitOfSessions allows the instances that have load, and one for new sessions.
 func (d *decider) limitOfSessions() shardLimit {
@@ -39,8 +65,25 @@ func (d *decider) largestBurst() float64 {
 	return float64(2 * max(d.basis.Memory.Last.Serving, 1))
 }
 
-// sessionLimitText explains the limit of sticky sessions, and names the remedy.
+// sessionLimitText explains the limit of sticky sessions or a hash, and names the remedy.
 func (d *decider) sessionLimitText() string {
-	return fmt.Sprintf("sticky sessions keep the load on %d of %s, so further instances would be idle too; %s",
-		d.loadedInstances(), format.Count(d.Serving, "instance"), phrase.StickyLoadRemedy)
+	ties, remedy := Tie(&d.Observation)
+	return fmt.Sprintf("%s the load on %d of %s, so further instances would be idle too; %s",
+		ties, d.loadedInstances(), format.Count(d.Serving, "instance"), remedy)
+}
+
+// Tie returns what keeps a group's load away from its idle instances, as a subject with its verb, and the remedy.
+func Tie(o *fsm.Observation) (ties, remedy string) {
+	const stronger = "give the instances more CPU or workers, or "
+	switch o.Hash {
+	case "":
+		return "sticky sessions keep", phrase.StickyLoadRemedy
+	case fsm.HashOfSession:
+		return "hashed sessions keep", phrase.StickyLoadRemedy
+	case fsm.HashOfAddress:
+		return "the hash of the clients' addresses (ip_hash) keeps", stronger + "choose another --balancer if any instance can serve a client"
+	case fsm.HashOfShard:
+		return "a few busy shards keep", stronger + "spread the busy keys: paceline keyspace update " + o.Shards.Keyspace + " --placement load"
+	}
+	return "the hash of " + o.Hash + " keeps", stronger + "choose a --hash-on with more values, or another --balancer"
 }

@@ -162,6 +162,14 @@ func (d *decider) isOnlyHotOwnerOverloaded() bool {
 
 // limitOfTrials returns the most instances that could relieve an overload.
 func (d *decider) limitOfTrials() shardLimit {
+	if d.mayRehash() {
+		return shardLimit{size: noLimit}
+	}
+	return d.limitOfOverload()
+}
+
+// limitOfOverload returns the most instances that an overload's load can use, while it stays where it is.
+func (d *decider) limitOfOverload() shardLimit {
 	if d.isOnlyHotOwnerOverloaded() {
 		return d.limitWith(1)
 	}
@@ -229,7 +237,7 @@ func (d *decider) noteShardLimit() {
 		return
 	}
 
-	if l := d.limitOfTrials(); d.traffic.overloaded && l.size <= d.Serving {
+	if l := d.limitOfOverload(); d.traffic.overloaded && l.size <= d.Serving {
 		d.ShardLimit = l.reason
 		return
 	}

@@ -46,7 +46,7 @@ func (d *decider) measureOverload() {
 	// The measurements of an undone trial stay, for its explanation. If the group now handles much more than
 	// in either, the bottleneck has gone, and the back-off ends.
 	most := max(o.Before.Rate, o.After.Rate, o.BaseThroughput)
-	if d.traffic.completed > most*(1+gainShare)+noiseMargin*math.Sqrt(max(most, 1)/d.interval()) {
+	if d.hasLastingGain(d.traffic.completed > most*(1+gainShare)+noiseMargin*math.Sqrt(max(most, 1)/d.interval())) {
 		o.State, o.Failures, o.RetryAt = fsm.OverloadObserved, 0, 0
 	}
 	if d.missesUndoneInstances() {
@@ -155,6 +155,7 @@ func (d *decider) beginTrial() {
 
 	o.State, o.TrialSize, o.TrialAt = fsm.OverloadTrial, min(size, d.largestTrial()), d.At.Unix()
 	o.Before, o.After = o.After, fsm.Throughput{}
+	d.noteInFlight()
 }
 
 // judgeTrial measures a trial in a group that is still overloaded, and ends it when the result is clear.
@@ -164,6 +165,7 @@ func (d *decider) judgeTrial() {
 		o.After = fsm.Throughput{}
 		if d.traffic.lasts && d.Serving == o.Before.Serving {
 			d.average(&o.Before)
+			d.noteInFlight()
 		}
 		return
 	}
@@ -205,7 +207,7 @@ func (d *decider) keepTrial() {
 	o := &d.Overload
 	o.State, o.Failures, o.RetryAt = fsm.OverloadHelped, 0, 0
 	o.Floor = max(o.Floor, min(o.TrialSize, d.Serving))
-	o.PerInstance = Round(max(perInstance(o.Before), perInstance(o.After)))
+	o.PerInstance = perInstanceOf(o)
 }
 
 // giveUpTrial ends a useless trial. If the group completes no more than at first, the earlier trials were luck.
@@ -217,7 +219,10 @@ func (d *decider) giveUpTrial() {
 
 	o.State, o.TrialAt, o.RetryAt = fsm.OverloadUndone, d.At.Unix(), d.At.Add(d.backoffAfter(o.Failures)).Unix()
 	o.Failures++
-	o.Proportional = false
+	o.Proportional, o.GainSince = false, 0
+	if d.Rules >= rulesOfOutages {
+		d.forgetCapacitySince(o.Since)
+	}
 }
 
 // backoffAfter returns the time until the next attempt to grow, after a failure that follows so many others.
@@ -226,5 +231,10 @@ func (d *decider) backoffAfter(failures int) time.Duration {
 }
 
 func perInstance(m fsm.Throughput) float64 { return m.Rate / float64(max(m.Serving, 1)) }
+
+// perInstanceOf returns the most that an instance has completed before or during the latest trial.
+func perInstanceOf(o *fsm.Overload) float64 {
+	return Round(max(perInstance(o.Before), perInstance(o.After)))
+}
 
 func isSimilar(a, b float64) bool { return min(a, b) > 0 && max(a, b) <= similarWithin*min(a, b) }

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 // shortCooldown is the cooldown that a remedy advises. One that is no longer holds no group back.
@@ -197,8 +198,9 @@ func (h *held) stickySessions() []obstacle {
 		return nil
 	}
 
-	text := fmt.Sprintf("sticky sessions keep its load on %d of %s", h.last.Serving-h.last.Idle, format.Count(h.last.Serving, "instance"))
-	return []obstacle{{text: text, remedy: phrase.StickyLoadRemedy}}
+	ties, remedy := policy.Tie(&h.last.Observation)
+	text := fmt.Sprintf("%s its load on %d of %s", ties, h.last.Serving-h.last.Idle, format.Count(h.last.Serving, "instance"))
+	return []obstacle{{text: text, remedy: remedy}}
 }
 
 func (h *held) updateGroup(flags string) string {

@@ -32,8 +32,8 @@ type Shortfall struct {
 	Need string
 	// Limits says what holds the group, and Remedy what to do about it.
 	Limits, Remedy string
-	// IsPinned is true if more instances would get none of the load. IsOfSessions is true if sticky sessions are the
-	// cause, and false for shards.
+	// IsPinned is true if more instances would get none of the load. IsOfSessions is true if sessions or a hash are
+	// the cause, and false for shards.
 	IsPinned, IsOfSessions bool
 }
 
