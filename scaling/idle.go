@@ -24,8 +24,8 @@ func (c *census) isSticky() bool {
 }
 
 // countIdle counts the healthy instances that sticky sessions or a hash leave without load. An instance must have both few
-// requests and few in flight, because requests differ in cost. If in doubt, none is idle: a group that is too small does more harm
-// than one that is too large.
+// requests and few in flight, because requests differ in cost. If in doubt, none is idle: a group that is too small does
+// more harm than one that is too large.
 func (c *census) countIdle(o *fsm.Observation) (idle int) {
 	isSplit := !c.split.IsZero() || c.hasControl // new sessions may not get to an idle instance
 	if (!o.Sticky && o.Hash == "") || isSplit || c.lacksProxy() {
