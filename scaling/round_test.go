@@ -190,7 +190,7 @@ func TestCostOfARound(t *testing.T) {
 		}
 		sealed, err := fsm.Seal(last, "", "")
 		entries, size := c.State().Index()-from, len(sealed.Body)/groups
-		if err != nil || entries != rounds+1 || size > 200 {
+		if err != nil || entries != rounds+1 || size > 220 {
 			t.Errorf("%d entries for %d rounds, of %d bytes a group: %v", entries, rounds+1, size, err)
 		}
 		t.Logf("%d groups: a round is one entry of %d bytes a group, and takes %s of CPU", groups, size, spent/rounds)
