@@ -207,6 +207,7 @@ func neighbourFillsTheDisk(t *testing.T) {
 	needs(t)
 	f := newFleet(t, 3)
 	victim := f.nodes[0]
+	victim.flags = []string{"--pressure-after", "24h"} // the harness's 0 also ends the warnings about the machine's limits
 	tmpfs(t, victim, 2*smallDisk)
 	t.Cleanup(func() { unmount(victim) })
 	d := dayOf(storyOf(f))
