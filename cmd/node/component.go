@@ -87,7 +87,7 @@ const (
 // which follows from what each needs.
 var order = []string{
 	"loops", "crash record", "lost logs", "store", "audit trail", "membership", "registration", "drivers", "API", "consoles",
-	"certificates", "access log", "callers", "proxy", "internal ports", "sampler", "keys port", "host names", "durable keys", "diagnostics", "machine",
+	"certificates", "access log", "callers", "proxy", "internal ports", "sampler", "keys port", "host names", "durable keys", "diagnostics", "machine", "resources",
 	"DNS", "Redis", "added servers", "traffic history", "profiles", "artifacts", "history", "image cleanup", "conditions", "address",
 	"volumes", "agent", "backups", "node pools",
 }
