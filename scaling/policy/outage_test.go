@@ -214,3 +214,45 @@ func TestBusyShardsAreNamedAfterAnUndoneTrial(t *testing.T) {
 		t.Errorf("the sizes are %v: %s", w.changes(), why)
 	}
 }
+
+// Without the requests in flight, only the length of a dip tells it from a relief.
+func TestADipOfTheQueueKeepsNoTrial(t *testing.T) {
+	b := newBusy(t, target("load", "requests"))
+	b.each, b.database = 100, 8
+	b.run(10).want(4, "a trial")
+	b.database = 20
+	if b.run(15).last.Evaluation.Capacity.Requests == 0 {
+		t.Fatal("the dip has taught nothing that could be erased")
+	}
+
+	b.database = 8
+	for range 12 {
+		if b.run(5).last.Evaluation.Overload.State == fsm.OverloadHelped {
+			t.Fatal("the trial was kept")
+		}
+	}
+	if c := b.last.Evaluation.Capacity; c.Requests != 0 || b.Desired != 2 {
+		t.Errorf("the group has %d instances, and has learned %+v", b.Desired, c)
+	}
+}
+
+// Instances that waste their work complete fewer requests under overload, as in an outage.
+func TestAnOverloadThatReturnsAfterAScaleInTeachesACapacity(t *testing.T) {
+	overloads := map[int]int{}
+	for _, rules := range []int{4, 5} {
+		for seed := range uint64(siteSeeds) {
+			s := modestSite(rules, seed)
+			s.rate, s.timeout, s.wastes = 14, time.Second, true
+			for _, r := range s.run(30 * time.Minute).records {
+				if r.Evaluation.Overload.Since == r.Evaluation.At.Unix() {
+					overloads[rules]++
+				}
+			}
+		}
+	}
+
+	t.Logf("overloads by rules: %v", overloads)
+	if overloads[5] > 2*overloads[4] {
+		t.Errorf("overloads by rules: %v", overloads)
+	}
+}

@@ -55,15 +55,17 @@ func (d *decider) judgeRelief(hasJustEnded bool) {
 	noise := noiseMargin * math.Sqrt(o.Before.Rate/d.interval())
 	areNoFewer := t.completed > 0 && t.completed+noise >= o.Before.Rate
 	switch {
+	case !d.hasClearlyEnded():
 	case o.After.Serving == 0: // it had ended before the new instances served
 		o.State = fsm.OverloadObserved
-	case !d.hasClearlyEnded():
 	case secondsBetween(o.LastAt, d.At.Unix()) < lastingTime:
 		o.PerInstance = perInstanceOf(o)
 	case areNoFewer:
+		floor := d.floorOfRelief()
 		d.keepTrial()
-	case t.completed >= t.arriving/2: // the load has gone, which proves nothing
-		o.State = fsm.OverloadObserved
+		o.Floor = floor
+	case t.completed >= t.arriving/2: // the load has gone, which proves nothing; it may return before the overload ends
+		o.State, o.Floor = fsm.OverloadObserved, d.floorOfRelief()
 	default: // requests now fail at once
 		o.After = fsm.Throughput{Serving: d.Serving, Rate: Round(t.completed), Seconds: d.interval()}
 		d.giveUpTrial()
@@ -74,6 +76,12 @@ func (d *decider) judgeRelief(hasJustEnded bool) {
 func (d *decider) awaitsLastingRelief() bool {
 	o := &d.Overload
 	return d.Rules >= rulesOfOutages && o.State == fsm.OverloadTrial && o.After.Serving > 0
+}
+
+// floorOfRelief returns the floor with the instances of a trial that served when the overload ended.
+func (d *decider) floorOfRelief() int {
+	o := &d.Overload
+	return max(o.Floor, min(o.TrialSize, o.After.Serving))
 }
 
 // hasLastingGain reports whether an undone trial's bottleneck has gone, given whether this evaluation suggests so.

@@ -162,13 +162,23 @@ func (s *site) serve() {
 	took := s.took(busy)
 	for _, i := range s.serving() {
 		if i.normal == 0 {
-			i.normal = took
+			i.normal = max(took, s.longestWait())
 		}
 		for k := range i.queue {
 			s.advance(&i.queue[k], k < s.workers, took)
 		}
 		i.queue = slices.DeleteFunc(i.queue, func(c call) bool { return c.progress >= 1 || (c.isGone && !s.wastes) })
 	}
+}
+
+// longestWait returns the delay that a new instance shares. With a hash, it starts without any.
+func (s *site) longestWait() (longest time.Duration) {
+	for _, i := range s.instances {
+		if len(i.queue) > 0 && s.hash == "" {
+			longest = max(longest, s.now-i.queue[0].at)
+		}
+	}
+	return longest
 }
 
 func (s *site) advance(c *call, hasWorker bool, took time.Duration) {
