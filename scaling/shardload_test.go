@@ -94,7 +94,7 @@ func TestAKeyThatBecomesHotGrowsNothing(t *testing.T) {
 }
 
 func TestStartingInstancesAndNewHeapsAreObserved(t *testing.T) {
-	const want = "4 12 1 0"
+	const want = "5 12 1 0"
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInstances(t)
 		c.must(t, fsm.SetDesired{Group: "web", To: 5}, policyOn("memory", "", ""))

@@ -189,10 +189,10 @@ func (d *decider) allowForOverload() {
 
 	switch {
 	case o.State == "":
-	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && !d.hasClearlyEnded():
-		d.raiseNeed(phrase.LimitOverload, d.From)
 	case d.awaitsLastingRelief() && !d.traffic.overloaded:
 		d.raiseNeed(phrase.LimitOverload, min(d.floorOfRelief(), d.From))
+	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && !d.hasClearlyEnded():
+		d.raiseNeed(phrase.LimitOverload, d.From)
 	case o.State == fsm.OverloadUndone || !d.traffic.overloaded:
 		d.raiseNeed(phrase.LimitOverload, min(d.floor(), d.From))
 	case o.State == fsm.OverloadTrial && o.TrialSize >= d.From:

@@ -94,13 +94,15 @@ func TestBurstsAtMostDoubleAStickyGroup(t *testing.T) {
 	for name, k := range map[string]struct {
 		rules, want int
 		isSticky    bool
+		hash        string
 	}{
 		"sticky sessions":   {rules: 4, isSticky: true, want: 2},
 		"hashed sessions":   {rules: 4, want: 6},
+		"an untried hash":   {rules: 5, hash: fsm.HashOfAddress, want: 2},
 		"the earlier rules": {rules: 3, isSticky: true, want: 6},
 	} {
 		w := (&pinned{reached: 1}).in(defaults("requests", 4)...).run(time.Minute)
-		w.MaxRules, w.Memory.Last.Sticky = k.rules, k.isSticky
+		w.MaxRules, w.Memory.Last.Sticky, w.Memory.Last.Hash = k.rules, k.isSticky, k.hash
 		for second := range time.Duration(3) {
 			o := policy.ObserveBurst(&w.Basis, w.last.Evaluation.At.Add((1+second)*time.Second), w.Desired, fsm.Burst{Requests: 16, Waiting: 15})
 			w.Advance(new(policy.Decide(&w.Basis, &o)))

@@ -57,9 +57,11 @@ func (d *decider) expectsNewSessions(p *fsm.Policy, r fsm.Reading) bool {
 }
 
 // largestBurst returns the most instances that a burst may ask for. With sticky sessions that is twice those of the last
-// regular evaluation, because only the next one can tell whether added instances get any load.
+// regular evaluation, because only the next one can tell whether added instances get any load. The same goes for a
+// hash with a single instance, which cannot have shown an idle one.
 func (d *decider) largestBurst() float64 {
-	if d.Rules < rulesOfPinnedLoad || !d.Sticky {
+	isUntriedHash := d.Hash != "" && !d.routesByShard() && d.basis.Memory.Last.Serving <= 1
+	if d.Rules < rulesOfPinnedLoad || !(d.Sticky || isUntriedHash) {
 		return math.Inf(1)
 	}
 	return float64(2 * max(d.basis.Memory.Last.Serving, 1))
