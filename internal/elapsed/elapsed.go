@@ -20,13 +20,18 @@ type Times struct {
 	// Count has all durations, and Quick those below [slowness.MinWait].
 	Count float32 `json:"n"`
 	Quick float32 `json:"q,omitempty"`
-	Log   float32 `json:"l"`
+	// Log is the sum of all logarithms, and SlowLog that of the durations that are not quick.
+	Log     float32 `json:"l"`
+	SlowLog float32 `json:"s,omitempty"`
 }
 
 // Plus returns the sum with a multiple of other times.
 func (t Times) Plus(o Times, factor float32) Times {
-	return Times{t.Count + factor*o.Count, t.Quick + factor*o.Quick, t.Log + factor*o.Log}
+	return Times{t.Count + factor*o.Count, t.Quick + factor*o.Quick, t.Log + factor*o.Log, t.SlowLog + factor*o.SlowLog}
 }
+
+// Slow returns the durations that are not quick.
+func (t Times) Slow() Times { return Times{t.Count - t.Quick, 0, t.SlowLog, t.SlowLog} }
 
 // Typical returns the geometric mean, or 0 without durations.
 func (t Times) Typical() time.Duration {
@@ -54,5 +59,5 @@ func (m *Meter) Observe(d time.Duration) {
 func (m *Meter) Take() Times {
 	const counts = 1<<countBits - 1
 	quick, slow := m.quick.Swap(0), m.slow.Swap(0)
-	return Times{Count: float32(quick&counts + slow&counts), Quick: float32(quick & counts), Log: float32(quick>>countBits + slow>>countBits)}
+	return Times{float32(quick&counts + slow&counts), float32(quick & counts), float32(quick>>countBits + slow>>countBits), float32(slow >> countBits)}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -15,10 +16,10 @@ import (
 
 // wholeGroup returns what has changed for all instances. If nothing has, the cause is outside.
 func (d *diagnosis) wholeGroup(t trouble) verdict {
-	usual, overload := d.usualOf(t.Name), d.overloadOf(t.group)
+	usual, overload, why := d.wholePastOf(t), d.overloadOf(t.group), "paceline group why "+t.Name
 	asked, served := d.growthOfLoad(t, usual)
-	more, why := fmt.Sprintf("each instance gets %.1f times its usual requests", asked), "paceline group why "+t.Name
-	isRefusing, mayGrow := 2*t.errors.passedOn() > t.errors.failed(), overload.Failures == 0
+	isRefusing, mayGrow, hasHelped := t.isRefusing(), overload.Failures == 0, overload.State == fsm.OverloadHelped
+	isFull := hasHelped || d.table.groups[t.Name].sumSince(t.since).Waiting > 0
 
 	deploy, other := d.rolloutBefore(t), d.slowDependency(t)
 	short, exhausted := d.faultOfAllNodes(t.group, cpuPressure, memoryPressure), d.exhaustedByAll(t.group)
@@ -31,27 +32,27 @@ func (d *diagnosis) wholeGroup(t trouble) verdict {
 	case other != nil && deploy == nil && !isRefusing:
 		return verdict{place: client.PlaceDependency, cause: "group " + other.Name + ", on which it depends, is slow too",
 			hint: "first see: paceline group why " + other.Name, follows: identity{requestsSlow, other.Name}}
-	case served > 0 && mayGrow && !isRefusing:
+	case served > 0 && isFull && mayGrow && !isRefusing:
 		return d.needsCapacity(t, client.PlaceLoad, fmt.Sprintf("each instance serves %.1f times its usual requests", served))
 	case usual.Requests == 0 && t.hasQueue && mayGrow:
 		return d.needsCapacity(t, "", "")
 	case deploy != nil:
 		return verdict{place: client.PlaceDeploy, cause: "this began with the deploy of " + deploy.To.String(),
 			hint: "if that is the cause, roll it back: paceline group rollback " + t.Name}
-	case asked > 0 && mayGrow:
-		return verdict{place: client.PlaceLoad, cause: more + ", but serves no more of them",
-			hint: "either it is too small, or clients repeat requests that a dependency holds up or fails; check that first: " + why}
 	case short != (identity{}) && !isRefusing:
-		return verdict{place: client.PlaceNode, cause: "all its nodes are short of CPU or memory", hint: slowNodeHint(short.name), follows: short}
-	case exhausted == client.ResourceCPU && mayGrow:
-		return d.needsCapacity(t, client.PlaceProgram, "its instances use nearly all their CPU, without more requests")
+		return verdict{place: client.PlaceNode, cause: "all its nodes are short of CPU or memory", hint: strings.ReplaceAll(pressures[short.code].hint, "NODE", short.name), follows: short}
+	case exhausted == client.ResourceCPU && mayGrow && !isRefusing:
+		return d.needsCapacity(t, client.PlaceProgram, "its instances use nearly all their CPU")
 	case exhausted != "":
 		return verdict{place: client.PlaceProgram, cause: "its instances use nearly all their " + exhausted, hint: "look for a leak, and for new log lines: " + why}
+	case asked > 0 && mayGrow:
+		return verdict{cause: fmt.Sprintf("each instance gets %.1f times its usual requests", asked),
+			hint: "either it is too small, or clients repeat requests that a dependency holds up or fails; check that first: " + why}
 	case !mayGrow:
 		outside.cause = "a trial with more instances failed, so the cause is probably outside the group"
 	case usual.Requests == 0 || !d.areMostAffected(t, usual):
 		return verdict{}
-	case overload.State == fsm.OverloadHelped:
+	case hasHelped:
 		outside.cause, outside.helps = "no deploy or added load explains it, so the cause is probably outside the group, but more instances have helped", true
 	case t.healthy == 1:
 		outside.cause = "no deploy or added load explains it, so the cause is in its only instance, or outside the group"
@@ -59,6 +60,20 @@ func (d *diagnosis) wholeGroup(t trouble) verdict {
 		outside.cause = "no instance, deploy or added load explains it, so the cause is probably outside the group"
 	}
 	return outside
+}
+
+// wholePastOf returns a group's past, or zero if much of its traffic enters through nodes that have none, such as restarted ones.
+func (d *diagnosis) wholePastOf(t trouble) Usual {
+	var unknown uint64
+	for _, n := range d.nodes {
+		if _, hasPast := d.Reports[n.name].Usual[t.Name]; !hasPast {
+			unknown += d.trafficThrough(n, t.group).sumSince(time.Time{}).Requests
+		}
+	}
+	if float64(unknown) > partShare*float64(d.table.groups[t.Name].sumSince(time.Time{}).Requests) {
+		return Usual{}
+	}
+	return d.usualOf(t.Name)
 }
 
 // needsCapacity returns a verdict that advises more instances, unless the group leaves some of its own idle.
@@ -97,19 +112,22 @@ func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64)
 	return growth(float32(f.Requests), usual.Requests), growth(f.Times.Count, usual.Times.Count)
 }
 
-// areMostAffected reports whether most instances differ from the past: by errors if the trouble has some, and otherwise by their times.
+// areMostAffected reports whether most instances that have had requests differ from the past by their errors, or else by their times.
 func (d *diagnosis) areMostAffected(t trouble, usual Usual) bool {
-	affected := 0
+	affected, used := 0, 0
 	for _, i := range t.instances {
-		times := d.table.parts[i.ID].sumSince(t.since).Times
-		isSlow := times.Count == 0 || slowness.ThresholdFor(true).IsExceeded(times.Typical(), []time.Duration{usual.Times.Typical()})
-		if d.table.instances[i.ID].sumSince(t.since).Errors > 0 || (i.Serves() && isSlow && t.errors.failed() == 0) {
+		f := d.table.parts[i.ID].sumSince(t.since)
+		isSlow := slowness.ThresholdFor(true).IsExceeded(f.Times.Typical(), []time.Duration{usual.Times.Typical()})
+		if f.Errors > 0 || (isSlow && t.errors.failed() == 0) {
 			affected++
+		}
+		if f.Requests > 0 {
+			used++
 		}
 	}
 
 	areErrorsNew := t.errors.failed() >= loneErrors && usual.isExceededBy(t.errors.Flow)
-	return 2*affected > t.healthy && (areErrorsNew || t.errors.failed() == 0)
+	return 2*affected > used && (areErrorsNew || t.errors.failed() == 0)
 }
 
 // rolloutBefore returns the deploy during or just after which a trouble began, or nil.

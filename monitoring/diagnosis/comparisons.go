@@ -51,11 +51,7 @@ type comparison func(end int64, t elapsed.Times, limit slowness.Threshold) (norm
 
 // slowRunOf judges the last steps with successes of a row, after a time.
 func (d *diagnosis) slowRunOf(name string, s series, after time.Time, compare comparison) (run slowRun) {
-	for _, n := range d.nodes {
-		if r := d.Reports[n.name]; r.IsRecent(d.Now) {
-			run.since = earliest(run.since, r.SlowSince[name])
-		}
-	}
+	run.since = d.wasSlow[name]
 	limit := slowness.ThresholdFor(!run.since.IsZero())
 
 	ends := slices.DeleteFunc(s.newestFirst(), func(end int64) bool { return end <= after.Unix() || s[end].Times.Count == 0 })
@@ -68,7 +64,6 @@ func (d *diagnosis) slowRunOf(name string, s series, after time.Time, compare co
 	if run.steps < limit.Rounds || run.Count < minTimed {
 		return slowRun{}
 	}
-	d.result.SlowSince[name] = run.since
 	return run
 }
 
@@ -77,11 +72,13 @@ func (d *diagnosis) slowerThanUsual(name string, s series, after time.Time) slow
 	u := d.usualOf(name)
 	run := d.slowRunOf(name, s, after, func(_ int64, t elapsed.Times, limit slowness.Threshold) (elapsed.Times, bool) {
 		// At night, the long polls that a group always has may be all that is left.
-		isLeftOver := 2*u.Times.Quick >= u.Times.Count && t.Count-t.Quick <= 2*(u.Times.Count-u.Times.Quick)
+		always := u.Times.Slow()
+		isLeftOver := always.Count <= u.Times.Quick && t.Slow().Count <= 2*always.Count && !slowness.Exceeds(t.Typical(), []time.Duration{always.Typical()})
 		return u.Times, !isLeftOver && isSlower(t, u.Times, limit)
 	})
-	if run.steps > 0 && u.FrozenAt != 0 {
-		run.since = earliest(run.since, time.Unix(u.FrozenAt, 0))
+	if run.steps > 0 {
+		run.since = time.Unix(firstSet(run.since.Unix(), u.FrozenAt), 0)
+		d.result.SlowSince[name] = run.since
 	}
 	return run
 }
@@ -93,6 +90,13 @@ func (d *diagnosis) slowStage(group, kind, stage string) slowRun {
 
 // compareTimes compares each group with its past, and each of its instances with the others.
 func (d *diagnosis) compareTimes() {
+	d.wasSlow = map[string]time.Time{}
+	for _, r := range RecentReports(d.Reports, d.Now) {
+		for name, since := range r.SlowSince {
+			d.wasSlow[name] = earliest(d.wasSlow[name], since)
+		}
+	}
+
 	for _, g := range d.groups {
 		traffic := d.table.groups[g.Name]
 		if all := traffic.sumSince(time.Time{}).Times; all.Count == all.Quick || g.Deleting {
@@ -118,10 +122,6 @@ func (d *diagnosis) slowerThanPeers(g *group) (slow []slowInstance) {
 	usual := []time.Duration{d.usualOf(g.Name).Times.Typical()}
 
 	for _, i := range g.instances {
-		if !i.Serves() || d.hasOneClient(i) {
-			continue
-		}
-
 		run := d.slowRunOf(i.ID, d.table.parts[i.ID], d.warmSince(i), func(end int64, t elapsed.Times, limit slowness.Threshold) (elapsed.Times, bool) {
 			all := byStep[versionStep{i.Release(), end}]
 			normal := all[(len(all)-1)/2] // the median of the others, if t is above it
@@ -132,8 +132,9 @@ func (d *diagnosis) slowerThanPeers(g *group) (slow []slowInstance) {
 		})
 
 		arePeersSlow := g.slow.steps > 0 && slowness.Exceeds(run.normal.Typical(), usual)
-		if run.steps > 0 && !arePeersSlow {
+		if run.steps > 0 && i.Serves() && !arePeersSlow && !d.hasOneClient(i) {
 			slow = append(slow, slowInstance{i, run})
+			d.result.SlowSince[i.ID] = run.since
 		}
 	}
 	return slow
@@ -153,7 +154,8 @@ func (d *diagnosis) timesOfPeers(g *group) (byStep map[versionStep][]elapsed.Tim
 			zones[n.Zone] = true
 		}
 		for end, f := range d.table.parts[i.ID] {
-			if key := (versionStep{i.Release(), end}); f.Times.Count > 0 && end > d.warmSince(i).Unix() {
+			key := versionStep{i.Release(), end}
+			if f.Times.Count > 0 && end > d.warmSince(i).Unix() {
 				byStep[key] = append(byStep[key], f.Times)
 			}
 		}

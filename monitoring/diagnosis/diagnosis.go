@@ -163,6 +163,7 @@ type diagnosis struct {
 	tlsHosts   []*tlsHost
 	explained  int // calls of Explain
 	table      table
+	wasSlow    map[string]time.Time // by the nodes' last diagnoses
 
 	nodesWithBrokenLinks []string
 

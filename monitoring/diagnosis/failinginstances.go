@@ -37,16 +37,12 @@ func instanceFailing(d *diagnosis) {
 		}
 
 		if d.mayBeOneClient(i, run.from) {
+			hint, doubt := oneClientHint(i), "they may all come from one client"
 			if shard, isKnown := d.shardOfOnlyFailingKey(g, run.from); isKnown {
-				d.report(g.Name, run.from.UTC(), oneKeyHint(g),
-					"instance %s of group %s on node %s fails requests (%d of %d %s), but only for one key, of shard %d",
-					i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now), shard)
-				continue
+				hint, doubt = oneKeyHint(g), fmt.Sprintf("only for one key, of shard %d", shard)
 			}
-
-			d.report(g.Name, run.from.UTC(), oneClientHint(i),
-				"instance %s of group %s on node %s fails requests (%d of %d %s), but they may all come from one client",
-				i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now))
+			d.report(g.Name, run.from.UTC(), hint, "instance %s of group %s on node %s fails requests (%d of %d %s), but %s",
+				i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now), doubt)
 			continue
 		}
 

@@ -97,8 +97,12 @@ func (r *pastRow) endBatch(release fsm.Release, instances int, now int64) {
 		return
 	}
 
-	r.FrozenAt, r.steps = 0, min(r.steps+steps, max(pastSteps, steps))
-	weight := float32(steps) / float32(r.steps)
+	counted := steps
+	if steps >= pastSteps { // after an idle time, the next batches must soon outweigh this one
+		r.steps, counted = 0, batchSteps
+	}
+	r.FrozenAt, r.steps = 0, min(r.steps+counted, pastSteps)
+	weight := float32(counted) / float32(r.steps)
 	r.Times = r.Times.Plus(r.Times, -weight).Plus(mean, weight)
 	r.Requests += weight * (float32(f.Requests)/float32(steps) - r.Requests)
 	r.Errors += weight * (float32(f.failed())/float32(steps) - r.Errors)

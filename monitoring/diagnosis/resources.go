@@ -24,6 +24,9 @@ var trendPeriods = [...]int{3, 36, 360}
 type Trend struct {
 	steps int
 	lows  [len(trendPeriods)][]int64 // of the last four periods, and of the current one
+	// The last estimate holds until a step, because a leak may pause.
+	fullIn int64
+	until  int
 }
 
 // Observe adds the use of one [Step], and returns it with the time until a steady rise reaches the limit, if that is soon.
@@ -40,9 +43,13 @@ func (t *Trend) Observe(u client.ResourceUse) client.ResourceUse {
 			rises := []int64{lows[1] - lows[0], lows[2] - lows[1], lows[3] - lows[2]}
 			rise, left := (lows[3]-lows[0])/3, max(u.Limit-u.Used, 0)
 			if rise > 0 && 2*slices.Min(rises) >= rise && lows[4] >= lows[3] && left <= soonPeriods*rise {
-				u.FullInSeconds = 1 + int64(float64(left)/float64(rise)*float64(period)*Step.Seconds())
+				t.fullIn, t.until = 1+int64(float64(left)/float64(rise)*float64(period)*Step.Seconds()), t.steps+4*period
 			}
 		}
+	}
+
+	if t.steps < t.until {
+		u.FullInSeconds = t.fullIn
 	}
 	t.steps++
 	return u
@@ -63,7 +70,8 @@ func (d *diagnosis) useOf(i *fsm.Instance, resource string) client.ResourceUse {
 // exhausted returns the resource that an instance has nearly used up, or "". Memory comes last, because healthy heaps fill it too.
 func (d *diagnosis) exhausted(i *fsm.Instance) string {
 	for _, resource := range []string{client.ResourceDescriptors, client.ResourceCPU, client.ResourceMemory} {
-		if shareOf(d.useOf(i, resource)) > busyShare {
+		// Without a limit, CPU counts against one core. A program that uses more is not held to that.
+		if share := shareOf(d.useOf(i, resource)); share > busyShare && share < 2-busyShare {
 			return resource
 		}
 	}
@@ -124,7 +132,7 @@ func instancesNearLimits(d *diagnosis) {
 
 			for _, u := range []client.ResourceUse{d.useOf(i, client.ResourceDescriptors), d.useOf(i, client.ResourceMemory)} {
 				if d.isNearLimit(g, u) {
-					d.report(g.Name, time.Time{}, "look for a leak, or raise the limit; "+replaceByHand(i),
+					d.report(g.Name, time.Time{}, "look for a leak, or raise the limit; `paceline group why "+g.Name+"` compares the instances",
 						"instance %s on node %s is running out of %s: %s", i.ID, i.Node, u.Resource, describeUse(u))
 				}
 			}

@@ -139,3 +139,12 @@ func (d *diagnosis) samplesOf(node string) []Sample {
 	oldest := d.Now.Add(-Window).Unix()
 	return slices.DeleteFunc(slices.Clone(d.Reports[node].Samples), func(s Sample) bool { return s.End < oldest })
 }
+
+// trafficThrough returns the traffic of a group at one node's proxy.
+func (d *diagnosis) trafficThrough(n *node, g *group) series {
+	part := series{}
+	for _, s := range d.samplesOf(n.name) {
+		part.add(s.End, s.Groups[g.Name])
+	}
+	return part
+}

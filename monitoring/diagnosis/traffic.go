@@ -208,12 +208,7 @@ func (d *diagnosis) findFailing(g *group, total series) (run failingRun, where s
 	}
 
 	for _, n := range d.nodes {
-		part := series{}
-		for _, s := range d.samplesOf(n.name) {
-			part.add(s.End, s.Groups[g.Name])
-		}
-
-		run, is = part.failing(d.Now, partShare)
+		run, is = d.trafficThrough(n, g).failing(d.Now, partShare)
 		if is {
 			return run, " through node " + n.name, true
 		}
@@ -292,7 +287,7 @@ func requestsWaiting(d *diagnosis) {
 			if d.judge(t).helps {
 				state = "is overloaded"
 			}
-			d.reportTrouble(t, "", "group %s %s: %d requests are waiting for %s", g.Name, state, queues[0], format.Count(g.healthy, "healthy instance"))
+			d.reportTrouble(t, "see where they wait: paceline group why "+g.Name, "group %s %s: %d requests are waiting for %s", g.Name, state, queues[0], format.Count(g.healthy, "healthy instance"))
 		}
 	}
 }

@@ -21,6 +21,9 @@ type trouble struct {
 	errors   failingRun // zero unless they fail
 }
 
+// isRefusing reports whether most errors are the instances' own responses.
+func (t trouble) isRefusing() bool { return 2*t.errors.passedOn() > t.errors.failed() }
+
 // verdict names the smallest part that explains a trouble. Its fields are those of [client.Verdict].
 type verdict struct {
 	place, cause, hint string
@@ -49,10 +52,10 @@ func (d *diagnosis) judge(t trouble) verdict {
 	switch failed := t.errors.failed(); {
 	case failed == 0:
 		return cmp.Or(d.slowPart(t), d.wholeGroup(t))
-	case 2*timeouts > failed:
-		return cmp.Or(d.failingPart(t), d.slowPart(t), d.wholeGroup(t))
-	case 2*t.errors.passedOn() > failed:
+	case t.isRefusing():
 		return cmp.Or(d.failingPart(t), d.wholeGroup(t))
+	case 2*(timeouts+t.errors.passedOn()) > failed:
+		return cmp.Or(d.failingPart(t), d.slowPart(t), d.wholeGroup(t))
 	}
 	return d.failingPart(t)
 }
@@ -90,8 +93,8 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 		return verdict{place: client.PlaceInstance, cause: d.describe(i) + " has nearly all errors, but they may all come from one client", hint: oneClientHint(i), instances: i.ID}
 	case i != nil:
 		return verdict{place: client.PlaceInstance, cause: d.describe(i) + " has nearly all errors, while the others work", hint: replaceByHand(i), instances: i.ID}
-	case len(t.failingAt) == 1 && t.errors.failed() >= loneErrors && t.runsBeside(t.failingAt[0].name):
-		return verdict{place: client.PlaceNode, cause: "nearly all errors arise at node " + t.failingAt[0].name, hint: slowNodeHint(t.failingAt[0].name)}
+	case len(t.failingAt) == 1 && t.isRefusing() && t.errors.failed() >= loneErrors && t.runsBeside(t.failingAt[0].name):
+		return verdict{place: client.PlaceNode, cause: "nearly all errors come from its instances on node " + t.failingAt[0].name, hint: slowNodeHint(t.failingAt[0].name)}
 	}
 	return verdict{}
 }
@@ -105,7 +108,7 @@ func (g *group) runsBeside(node string) bool {
 func (d *diagnosis) worstInstance(t trouble) *fsm.Instance {
 	enough := max(loneErrors, nodeShare*float64(t.errors.failed()))
 	for _, i := range t.instances {
-		if float64(d.table.instances[i.ID].sumSince(t.errors.from).Errors) >= enough && d.peersWork(t.group, i, t.errors.from) {
+		if i.State.Active() && float64(d.table.instances[i.ID].sumSince(t.errors.from).Errors) >= enough && d.peersWork(t.group, i, t.errors.from) {
 			return i
 		}
 	}
@@ -118,7 +121,7 @@ func (d *diagnosis) slowPart(t trouble) verdict {
 		return verdict{place: client.PlaceTiedLoad, cause: held.Limits, hint: held.Remedy}
 	}
 	if len(t.slowOnes) > 0 {
-		return d.slowInstances(t.slowOnes)
+		return d.slowInstances(t.group)
 	}
 	if run := d.slowStage(t.Name, durablekeys.KindRequest, "commit"); run.steps > 0 {
 		return verdict{place: client.PlaceStorage, cause: "the commits of its turns " + run.String(),
@@ -127,13 +130,13 @@ func (d *diagnosis) slowPart(t trouble) verdict {
 
 	long := longQueues(RecentReports(d.Reports, d.Now), t.Name)
 	if long.Keys > 0 && d.slowStage(t.Name, durablekeys.KindRequest, "program").steps == 0 {
-		return verdict{place: client.PlaceKey, cause: "they queue at " + format.Count(long.Keys, "durable key"), hint: busyKeyHint(t.Name), follows: identity{"key_queue_long", t.Name}}
+		return verdict{place: client.PlaceKey, cause: "its requests wait for " + format.Count(long.Keys, "durable key"), hint: busyKeyHint(t.Name), follows: identity{"key_queue_long", t.Name}}
 	}
 	return verdict{}
 }
 
-func (d *diagnosis) slowInstances(slow []slowInstance) verdict {
-	i := slow[0]
+func (d *diagnosis) slowInstances(g *group) verdict {
+	slow, i := g.slowOnes, g.slowOnes[0]
 	v := verdict{place: client.PlaceInstance, hint: replaceByHand(i.Instance), instances: i.ID}
 	v.cause = fmt.Sprintf("%s is far slower than its peers, and its responses %s", d.describe(i.Instance), i.run)
 	for _, other := range slow[1:] {
@@ -148,7 +151,7 @@ func (d *diagnosis) slowInstances(slow []slowInstance) verdict {
 	case i.hasMoreLoad():
 		v.place, v.hint = client.PlaceTiedLoad, tiedLoadHint(i.Instance)
 		v.cause += fmt.Sprintf("; it has %.0f times their requests", i.run.Count/i.run.normal.Count)
-	case sharesNode || found != (identity{}):
+	case g.runsBeside(i.Node) && (sharesNode || found != identity{}):
 		v.place, v.hint, v.follows = client.PlaceNode, slowNodeHint(i.Node), found
 	}
 	return v

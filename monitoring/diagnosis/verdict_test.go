@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
@@ -116,7 +117,40 @@ func TestVerdicts(t *testing.T) {
 		},
 		"clients repeat what times out": {
 			fault: allBecome(stream{perSecond: 12, errors: 1, cause: "timeout"}, 0), findings: []string{"requests_failing web"},
-			place: client.PlaceLoad, text: "serves no more",
+			text: "times its usual requests",
+		},
+		"all time out, and enter through one node": {
+			fault: func(w *workload) {
+				w.entries = []string{"n1"}
+				w.run(30 * time.Minute)
+				allBecome(stream{perSecond: 4, errors: 1, cause: "timeout"}, 0)(w)
+			},
+			findings: []string{"requests_failing web"}, place: client.PlaceOutside,
+		},
+		"a node that has no past does not add load": {
+			fault: func(w *workload) {
+				allBecome(slow, 0)(w)
+				w.pasts["n2"], w.pasts["n3"] = nil, nil
+			},
+			findings: []string{"requests_slow web"},
+		},
+		"few clients wait for each response": {
+			fault: func(w *workload) {
+				w.streams = append(allOfWeb(stream{perSecond: 20, takes: 20 * ms}), allOfWeb(stream{perSecond: 0.5, takes: 150 * ms})...)
+				w.run(5 * time.Minute)
+				allBecome(stream{perSecond: 0.4, takes: 3 * time.Second}, 0)(w)
+			},
+			findings: []string{"requests_slow web"}, place: client.PlaceOutside,
+		},
+		"more load, which does not queue": {
+			fault: allBecome(stream{perSecond: 8, takes: 3 * time.Second}, 0), findings: []string{"requests_slow web"}, text: "times its usual requests",
+		},
+		"a program that uses several cores is not out of CPU": {
+			fault: func(w *workload) {
+				allBecome(slow, 0)(w)
+				w.uses = func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceCPU, 2000) }
+			},
+			findings: []string{"requests_slow web"}, place: client.PlaceOutside,
 		},
 		"all fail": {
 			fault: allBecome(stream{perSecond: 4, errors: 1}, 0), findings: []string{"requests_failing web"}, place: client.PlaceOutside,
@@ -169,7 +203,7 @@ func TestVerdicts(t *testing.T) {
 			}
 
 			w.streams, w.waiting, w.uses = allOfWeb(healthy), 0, nil
-			w.run(50 * time.Second)
+			w.run(time.Minute)
 			w.expect()
 		})
 	}
@@ -289,7 +323,7 @@ func TestPastIsFrozenUntilADeployOrForADay(t *testing.T) {
 	t.Run("restarts", func(t *testing.T) {
 		w := slowDown(t)
 		w.pasts = map[string]diagnosis.Past{"n1": nil, "n2": nil, "n3": nil}
-		w.reportAll(func(r *diagnosis.Report) { r.Usual = nil })
+		w.run(diagnosis.Step)
 		w.expect()
 		if !w.diagnose().Unknown("requests_slow", "web") {
 			t.Error("without a past, the finding has ended")
@@ -351,4 +385,37 @@ func TestNodeNearsALimit(t *testing.T) {
 
 	r.Resources[0].FullInSeconds = 600
 	contains(t, c.expect("node_limit_near n2")[0].Message, "85% of its disk space, and a steady rise will reach the limit in about 10m")
+}
+
+func TestDeployExplainsWhatBeginsWithIt(t *testing.T) {
+	w := newCluster(t).workload(1, allOfWeb(healthy)...)
+	w.run(2 * time.Minute)
+	w.BeginRollout("web")
+	w.streams = allOfWeb(stream{perSecond: 4, takes: time.Second})
+	w.run(time.Minute)
+	if v := w.verdict("web"); v.Place != client.PlaceDeploy || !strings.Contains(v.Hint, "paceline group rollback web") {
+		t.Errorf("the verdict is %+v", v)
+	}
+}
+
+func TestLateWorkWithSlowerHandlersGetsNoCapacity(t *testing.T) {
+	c := newDurableCluster(t)
+	row, past := diagnosis.StageRow("lots", durablekeys.KindAlarm, "program"), diagnosis.Past{}
+	for takes, want := range []string{"add instances", "look for a slow dependency"} {
+		c.send(func(node string, _ int) diagnosis.Sample {
+			var m elapsed.Meter
+			for range 10 {
+				m.Observe(20*ms + time.Duration(takes)*time.Second)
+			}
+			s := diagnosis.Sample{End: c.in.Now.Unix(), Parts: map[string]diagnosis.Flow{row: {Requests: 10, Times: m.Take()}}}
+			if r := c.in.Reports[node]; node == "n1" {
+				r.Usual = past.Observe(s, c.State(), nil)
+				c.in.Reports[node] = r
+			}
+			return s
+		})
+		c.pass(time.Minute)
+		c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Late: time.Minute})
+		contains(t, c.findingsOfLots()["alarms_late"].Hint, want)
+	}
 }

@@ -1,8 +1,10 @@
 package diagnosis_test
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -27,6 +29,8 @@ type workload struct {
 	*cluster
 	random  *rand.Rand
 	streams []stream
+	// entries are the nodes through which requests enter.
+	entries []string
 	// waiting is the queue of web at each node.
 	waiting uint64
 	// uses returns what an instance uses after some steps; nil for nothing.
@@ -40,6 +44,7 @@ type workload struct {
 func (c *cluster) workload(seed uint64, streams ...stream) *workload {
 	w := &workload{cluster: c, random: rand.New(rand.NewPCG(seed, 140)), streams: streams, trends: map[string]*diagnosis.Trend{}}
 	w.pasts = map[string]diagnosis.Past{"n1": {}, "n2": {}, "n3": {}}
+	w.entries = []string{"n1", "n2", "n3"}
 	c.traffic = w.sample
 	return w
 }
@@ -57,18 +62,19 @@ func allOfWeb(s stream) []stream { return each(s, "web-1", "web-2", "web-3") }
 func (w *workload) sample(node string) diagnosis.Sample {
 	s := diagnosis.Sample{End: w.in.Now.Unix(), Groups: map[string]diagnosis.Flow{}, Instances: map[string]diagnosis.Flow{}, Parts: map[string]diagnosis.Flow{}}
 	for _, st := range w.streams {
-		perStep := st.perSecond * diagnosis.Step.Seconds() / float64(len(w.pasts))
-		for at := w.random.ExpFloat64(); at < perStep; at += w.random.ExpFloat64() {
+		perStep := st.perSecond * diagnosis.Step.Seconds() / float64(len(w.entries))
+		for at := w.random.ExpFloat64(); at < perStep && slices.Contains(w.entries, node); at += w.random.ExpFloat64() {
 			w.request(s, st)
 		}
 	}
-	if f := s.Groups["web"]; w.waiting > 0 {
+	if w.waiting > 0 {
+		f := s.Groups["web"]
 		f.Waiting = w.waiting
 		s.Groups["web"] = f
 	}
 
 	healthy, r := map[string]int{}, w.in.Reports[node]
-	r.Resources = nil
+	r.Resources, r.Usual = nil, nil
 	for _, i := range w.State().Instances.All() {
 		if !i.Serves() {
 			continue
@@ -118,8 +124,9 @@ func (w *workload) request(s diagnosis.Sample, st stream) {
 		count(s.Parts, diagnosis.StageRow(i.Group, "request", "program"), st.takes-st.commit)
 		count(s.Parts, diagnosis.StageRow(i.Group, "request", "commit"), st.commit)
 	}
-	if f := s.Groups[i.Group]; hasFailed {
-		f.Causes = map[string]uint64{map[bool]string{true: "instance_5xx", false: st.cause}[st.cause == ""]: f.Errors}
+	if hasFailed {
+		f := s.Groups[i.Group]
+		f.Causes = map[string]uint64{cmp.Or(st.cause, "instance_5xx"): f.Errors}
 		s.Groups[i.Group] = f
 	}
 	if f := s.Parts[i.ID]; f.Errors > 0 {

@@ -29,7 +29,8 @@ func (r *Resources) Run(ctx context.Context) {
 		var uses []client.ResourceUse
 		kept := map[string]*diagnosis.Trend{}
 		r.measure(func(instance, resource string, used, limit int64) {
-			if key := instance + resource; limit > 0 {
+			if limit > 0 {
+				key := instance + resource
 				kept[key] = cmp.Or(trends[key], &diagnosis.Trend{})
 				uses = append(uses, kept[key].Observe(client.ResourceUse{Instance: instance, Resource: resource, Used: used, Limit: limit}))
 			}

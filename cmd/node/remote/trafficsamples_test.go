@@ -1,11 +1,14 @@
 package remote_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/pacelinehq/paceline/cmd/node/remote"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
 )
 
@@ -27,5 +30,22 @@ func TestTheProxysOwnResponsesAreUnserved(t *testing.T) {
 	remote.AddUnserved(sample, step, c.State())
 	if got := sample.Groups["web"].Unserved; got != 20 {
 		t.Errorf("%d requests are unserved, want 20", got)
+	}
+}
+
+func TestASampleKeepsWholeGroupsAndTheSlowOnesFirst(t *testing.T) {
+	byGroup := map[string]map[string]diagnosis.Flow{}
+	for group := range 300 {
+		parts := map[string]diagnosis.Flow{}
+		for k := range 3 {
+			parts[fmt.Sprint(group, "-", k)] = diagnosis.Flow{Requests: 9, Times: elapsed.Times{Count: 9, Quick: 9}}
+		}
+		byGroup[fmt.Sprint(group)] = parts
+	}
+	byGroup["99"]["99-0"] = diagnosis.Flow{Requests: 1, Times: elapsed.Times{Count: 1}}
+
+	kept := remote.BoundParts(byGroup)
+	if _, hasPeer := kept["99-2"]; len(kept) != 498 || !hasPeer {
+		t.Errorf("%d parts are kept; the peer of the slow one: %t", len(kept), hasPeer)
 	}
 }
