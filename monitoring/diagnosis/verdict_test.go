@@ -408,7 +408,8 @@ func TestLateWorkWithSlowerHandlersGetsNoCapacity(t *testing.T) {
 				m.Observe(20*ms + time.Duration(takes)*time.Second)
 			}
 			s := diagnosis.Sample{End: c.in.Now.Unix(), Parts: map[string]diagnosis.Flow{row: {Requests: 10, Times: m.Take()}}}
-			if r := c.in.Reports[node]; node == "n1" {
+			if node == "n1" {
+				r := c.in.Reports[node]
 				r.Usual = past.Observe(s, c.State(), nil)
 				c.in.Reports[node] = r
 			}
