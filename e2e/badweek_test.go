@@ -169,6 +169,7 @@ func nodeIsSlow(t *testing.T) {
 	d.setFault(slowWeb, "none")
 	d.setFault(slowApp, "none")
 	d.end()
+	t.Logf("the watch: %+v", d.group("web").Rollout.Watch)
 	d.holds(stayPut(regulars), d.replacesNothing("web"), d.replacesNothing("app"), d.runsOnly(2, 6))
 }
 

@@ -67,6 +67,7 @@ func (d *day) serve(group, flags string, more ...string) {
 	d.t.Helper()
 	usual := []string{"--host", group + ".test", "--env", "DELAY=0.02"}
 	d.deploy(group, slices.Concat(usual, strings.Fields(flags), more)...)
+	d.t.Cleanup(func() { d.logActivities(group) })
 }
 
 // beginsWell starts the checks, and lets the traffic run until the groups have a past. The fault comes next.
@@ -267,7 +268,8 @@ func stayPut(guests []*guest, except ...fsm.Instance) func() error {
 	}
 }
 
-// replacesNothing is the check that a group has lost no instance since the fault, except by a scale-in.
+// replacesNothing is the check that a group has lost no instance since the fault. A scale-in is no loss, and
+// neither is the end of the instance that a watch has added for a comparison.
 func (d *day) replacesNothing(group string) func() error {
 	return func() error {
 		list, err := d.reader.Activities(d.t.Context(), group)
@@ -276,7 +278,8 @@ func (d *day) replacesNothing(group string) func() error {
 		}
 
 		for _, a := range list.Items {
-			isStopped := a.Type == fsm.ActivityDrained && !strings.HasPrefix(a.Cause, "scale-in")
+			isSurplus := strings.HasPrefix(a.Cause, "scale-in") || strings.HasPrefix(a.Cause, "the comparison with")
+			isStopped := a.Type == fsm.ActivityDrained && !isSurplus
 			isLoss := isStopped || a.Type == fsm.ActivityReplaced || a.Type == fsm.ActivityFailed
 			if isLoss && time.Since(a.At) < d.sinceFault() {
 				return fmt.Errorf("group %s has %s an instance: %s", group, a.Type, a.Cause)
@@ -290,7 +293,7 @@ func (d *day) replacesNothing(group string) func() error {
 func (d *day) isSized(group string, least, most int) func() error {
 	return func() error {
 		if size := d.group(group).Desired; size < least || size > most {
-			return fmt.Errorf("%s has the size %d, want %d to %d: %+v", group, size, least, most, d.why(group))
+			return fmt.Errorf("%s has the size %d, want %d to %d: %+v", group, size, least, most, d.why(group).Why)
 		}
 		return nil
 	}
@@ -326,6 +329,15 @@ func (d *day) forgetsOutage(group string, size int) {
 		return nil
 	})
 	d.holds(d.isSized(group, size, size), d.replacesNothing(group))
+}
+
+// logActivities logs what was done to a group, if the test has failed.
+func (d *day) logActivities(group string) {
+	if !d.t.Failed() {
+		return
+	}
+	out, _ := paceline(context.Background(), "group", "activities", group, "-e", d.nodes[0].api()) // the test's context has ended
+	d.t.Logf("the activities of %s:\n%s", group, out)
 }
 
 // instanceOn returns a group's instance on a node.
