@@ -328,8 +328,8 @@ func instancesFailFast(t *testing.T) {
 	d.holds(d.isSized("web", 3, 3), d.isSized("app", 3, 3))
 }
 
-// All clients of office share one address, and all of tenant one header. One growth may show that the hash ties their
-// load to one instance, and no other follows.
+// All clients of office share one address, and all of tenant one header. The first growth shows that the hash ties
+// their load to one instance, and does not last.
 func hashTiesTheLoad(t *testing.T) {
 	const flags = "--min 1 --max 6 --scale-on requests=4 --env DELAY=0.2 --env WORKERS=1"
 	d := newDay(t)
@@ -352,7 +352,9 @@ func hashTiesTheLoad(t *testing.T) {
 	}
 
 	d.neverSays(moreCapacity)
-	d.lasts(45*time.Second, func() error { return errors.Join(d.isSized("office", 1, 3)(), d.isSized("tenant", 1, 3)()) })
+	areSmall := func() error { return errors.Join(d.isSized("office", 1, 2)(), d.isSized("tenant", 1, 2)()) }
+	d.await(4*time.Minute, "the size for five requests a second", areSmall)
+	d.lasts(30*time.Second, areSmall)
 	for _, group := range groups {
 		d.holds(d.replacesNothing(group))
 		if learned := d.learnedCapacity(group); len(learned) > 0 {
