@@ -12,6 +12,8 @@ type owner struct {
 	id string
 	// fit is set if its role is [ownership.Accepts]. Any other owner keeps the shards that are heading to it, and gets no more.
 	fit bool
+	// keeps is set if its role is [ownership.Keeps].
+	keeps bool
 	// isOutgoing is set for one that is about to stop: it gets only the shards that no other can take.
 	isOutgoing bool
 	// hasPassedTrial is set for one that has one shard, and has passed its traffic check only after it got that.
@@ -25,14 +27,14 @@ func (p *planner) findOwners() {
 	outgoing := p.s.OutgoingInstances(p.k.Owners)
 	for _, st := range p.standings.Standings {
 		if st.Role.IsPlaced() {
-			o := owner{id: st.ID, fit: st.Role == ownership.Accepts, isOutgoing: outgoing[st.ID], hasPassedTrial: p.hasPassedTrial(st)}
+			o := owner{id: st.ID, fit: st.Role == ownership.Accepts, keeps: st.Role == ownership.Keeps, isOutgoing: outgoing[st.ID], hasPassedTrial: p.hasPassedTrial(st)}
 			p.owners = append(p.owners, o)
 		}
 	}
 }
 
-// surplus returns how many fit owners are outgoing and beyond the group's size, because their replacements already run.
-// At least one fit owner is not surplus.
+// surplus returns how many owners are outgoing and beyond the group's size, because their replacements already run.
+// It counts only owners that keep their shards until they drain. At least one fit owner is not surplus.
 func surplus(s *fsm.State, k *fsm.Keyspace, owners []owner) int {
 	g, exists := s.Groups.Get(k.Owners)
 	if !exists {
@@ -44,7 +46,7 @@ func surplus(s *fsm.State, k *fsm.Keyspace, owners []owner) int {
 		if o.fit {
 			fit++
 		}
-		if o.fit && o.isOutgoing {
+		if (o.fit || o.keeps) && o.isOutgoing {
 			outgoing++
 		}
 	}

@@ -39,3 +39,25 @@ func TestDurableKeysLeaveAStoppingNode(t *testing.T) {
 		}
 	}
 }
+
+// The status advises to drain a slow node. The replacement must wait for the slow owner's shards, and take no others meanwhile.
+func TestDrainingASlowOwnerMovesOnlyItsShards(t *testing.T) {
+	f := newFleet(t, fsm.Keyspace{Shards: shards})
+	f.Node(fsm.Node{Name: "n2", Incarnation: 1})
+	f.Must(fsm.SetDesired{Group: "workers", To: 3})
+	f.Run("workers", "a", "n1", "10.0.0.1:80", fsm.Healthy)
+	f.Run("workers", "b", "n1", "10.0.0.1:81", fsm.Healthy)
+	f.Run("workers", "slow", "n2", "10.0.0.2:80", fsm.Healthy)
+	f.settle()
+	own := f.counts()["slow"]
+
+	f.Must(fsm.AvoidInstances{Term: fsmtest.Term, Begin: []string{"slow"}}, fsm.DrainNode{Node: "n2", Drain: true})
+	f.Run("workers", "replacement", "n1", "10.0.0.1:82", fsm.Healthy)
+	moved := f.settle()
+	f.Drain("slow", fsm.Healthy)
+	moved += f.settle()
+
+	if moved != own || f.counts()["replacement"] != own {
+		t.Errorf("%d shards have moved instead of %d, and the owners have %v", moved, own, f.counts())
+	}
+}
