@@ -104,9 +104,9 @@ func TestTheLeaderAvoidsASlowInstanceWithFewWrites(t *testing.T) {
 		var requestsWait atomic.Bool
 		diagnose := func(context.Context) (problems map[string][]scaling.Problem, slowInstances map[string][]string) {
 			if requestsWait.Load() {
-				problems = map[string][]scaling.Problem{"web": {{Kind: scaling.ProblemQueue}}}
+				return map[string][]scaling.Problem{"web": {{Kind: scaling.ProblemQueue}}}, nil
 			}
-			return problems, map[string][]string{"web": {"on-n1"}}
+			return nil, map[string][]string{"web": {"on-n1"}}
 		}
 		defer loops(t, c.reconciler(t, scaling.ReconcilerConfig{Problems: diagnose}, fsmtest.Term))()
 

@@ -140,6 +140,22 @@ func (d *diagnosis) slowerThanPeers(g *group) (slow []slowInstance) {
 	return slow
 }
 
+// arePeersAsUsual reports whether a group has its usual load, and the instances that are not to be avoided serve it as fast as
+// usual. A queue is then the slow instances' own, and no overload. It is false without a past.
+func (d *diagnosis) arePeersAsUsual(g *group) bool {
+	var peers Flow
+	for _, i := range g.instances {
+		if !slices.Contains(d.result.SlowInstances[g.Name], i.ID) {
+			peers.add(d.table.parts[i.ID].sumSince(d.Now.Add(-recentWindow)))
+		}
+	}
+
+	usual := d.wholePastOf(trouble{group: g})
+	asked, _ := d.growthOfLoad(trouble{group: g}, usual)
+	isAsFast := peers.Times.Count >= minTimed && peers.Times.Typical() < 2*usual.Times.Typical()
+	return isAsFast && asked < moreLoad && !usual.isExceededBy(peers)
+}
+
 type versionStep struct {
 	release fsm.Release
 	end     int64

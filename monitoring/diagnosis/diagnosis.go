@@ -89,7 +89,7 @@ type Result struct {
 	// HungOwners has, by group, the ID of the instance that owner_not_responding names, if it should be replaced.
 	HungOwners map[string]string
 	// SlowInstances has, by group, the IDs of the instances that are far slower than their peers without more load, the slowest
-	// first. It omits a group that is overloaded.
+	// first. It omits a group that may be overloaded, unless the other instances are as fast as usual.
 	SlowInstances map[string][]string
 	// SlowSince has the slow groups by name, and the slow instances by ID.
 	SlowSince map[string]time.Time

@@ -279,9 +279,14 @@ func requestsWaiting(d *diagnosis) {
 			}
 		}
 
-		if len(queues) >= waitingSteps {
+		hasQueue := len(queues) >= waitingSteps
+		memory, isEvaluated := d.State.Memories.Get(g.Name)
+		mayBeOverloaded := hasQueue || (isEvaluated && memory.Last.Overload.State != "")
+		if mayBeOverloaded && !d.arePeersAsUsual(g) {
 			delete(d.result.SlowInstances, g.Name)
+		}
 
+		if hasQueue {
 			t := trouble{group: g, since: time.Unix(since, 0), hasQueue: true}
 			state := "has a queue"
 			if d.judge(t).helps {

@@ -19,7 +19,8 @@ type Facts struct {
 	State *fsm.State
 	Now   time.Time
 	Group string
-	// Slow has the IDs of the instances that are far slower than their peers, the slowest first.
+	// Slow has the IDs of the instances that are far slower than their peers, the slowest first. If the group has a queue, the
+	// diagnosis names them only while that queue is their own.
 	Slow []string
 	// RequestsWait is set if the status reports a queue. A group without policies has no other sign of an overload.
 	RequestsWait bool
@@ -43,7 +44,7 @@ func Decide(f Facts) (c fsm.AvoidInstances, isNeeded bool) {
 	}
 
 	limit, cause := fsm.MaxAvoided(len(usable)), "too few other instances are left"
-	if f.RequestsWait || IsOverloaded(f.State, f.Group, f.Now) {
+	if f.needsAllInstances() {
 		limit, cause = 0, "the group is overloaded"
 	}
 
@@ -61,6 +62,18 @@ func Decide(f Facts) (c fsm.AvoidInstances, isNeeded bool) {
 		}
 	}
 	return c, len(c.Begin)+len(c.End) > 0
+}
+
+// needsAllInstances reports whether the group has an overload that its slow instances do not explain, or a trial scale-out.
+// An avoided instance keeps its shards, so the trial's instances could not relieve it, and would look useless.
+func (f Facts) needsAllInstances() bool {
+	isUnexplained := len(f.Slow) == 0
+	if !IsOverloaded(f.State, f.Group, f.Now) {
+		return f.RequestsWait && isUnexplained
+	}
+
+	m, _ := f.State.Memories.Get(f.Group)
+	return isUnexplained || m.Last.Overload.State == fsm.OverloadTrial
 }
 
 // IsOverloaded reports whether the autoscaler has lately found a group overloaded.

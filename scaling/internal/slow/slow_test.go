@@ -43,10 +43,12 @@ func (f *fleet) start() {
 	f.started++
 }
 
-// overload records an evaluation that has found the group overloaded.
-func (f *fleet) overload() {
+// overload records an evaluation that has found the group overloaded, and tries more instances.
+func (f *fleet) overload() { f.evaluate(fsm.OverloadTrial) }
+
+func (f *fleet) evaluate(state fsm.OverloadState) {
 	e := fsm.Evaluation{At: f.now, Rules: fsm.CurrentRules}
-	e.Overload = fsm.Overload{State: fsm.OverloadObserved, Since: f.now.Unix(), LastAt: f.now.Unix()}
+	e.Overload = fsm.Overload{State: state, Since: f.now.Unix(), LastAt: f.now.Unix()}
 	round := fsm.RecordRound{Term: fsmtest.Term, Revision: f.State().Revision()}
 	round.Add("web", &e, "")
 	f.Must(round)
@@ -72,6 +74,8 @@ func TestDecide(t *testing.T) {
 	}
 	wait := func(d time.Duration) func(*fleet) { return func(f *fleet) { f.now = f.now.Add(d) } }
 	nothing := func(*fleet) {}
+	queue := func(f *fleet) { f.requestsWait = true }
+	observed := func(f *fleet) { f.evaluate(fsm.OverloadObserved) }
 
 	for name, c := range map[string]struct {
 		instances        int
@@ -84,15 +88,18 @@ func TestDecide(t *testing.T) {
 		"the slowest third":           {8, nothing, "i5 i2 i1", "i5 i2", "", ""},
 		"one that is gone":            {3, nothing, "i9 i1", "i1", "", ""},
 		"beside an unhealthy one":     {3, func(f *fleet) { f.Report("i1", "", fsm.Unhealthy) }, "i0", "", "", ""},
-		"while requests wait":         {3, func(f *fleet) { f.requestsWait = true }, "i0", "", "", ""},
-		"during an overload":          {3, (*fleet).overload, "i0", "", "", ""},
+		"with its own queue":          {3, queue, "i0", "i0", "", ""},
+		"with its own overload":       {3, observed, "i0", "i0", "", ""},
+		"during a trial":              {3, (*fleet).overload, "i0", "", "", ""},
 		"after an overload":           {3, func(f *fleet) { f.overload(); wait(61 * time.Second)(f) }, "i0", "i0", "", ""},
 		"no write while it lasts":     {6, marked(nothing), "i0", "", "", ""},
 		"it lasts without a finding":  {3, marked(nothing), "", "", "", ""},
 		"no write when it expires":    {3, marked(wait(fsm.AvoidFor)), "", "", "", ""},
 		"none while another is tried": {3, marked(wait(fsm.AvoidFor)), "i0 i1", "", "", ""},
 		"again after it was tried":    {3, marked(wait(fsm.AvoidFor + fsm.TryFor)), "i0", "i0", "", ""},
-		"an overload ends it":         {3, marked((*fleet).overload), "i0", "", "i0", overloaded},
+		"another queue ends it":       {3, marked(queue), "", "", "i0", overloaded},
+		"another overload ends it":    {3, marked(observed), "", "", "i0", overloaded},
+		"a trial ends it":             {3, marked((*fleet).overload), "i0", "", "i0", overloaded},
 		"a loss ends it":              {3, marked(func(f *fleet) { f.Report("i1", fsm.Failed, "") }), "i0", "", "i0", tooFew},
 		"an outage ends it": {3, marked(func(f *fleet) {
 			f.Must(fsm.RecordOutages{Term: fsmtest.Term, Begin: []string{"i1"}})
