@@ -441,7 +441,7 @@ func instanceLeaksDescriptors(t *testing.T) {
 	s.begin(s.nodes[0])
 	failAtMost := s.visitors(s.nodes...)
 
-	s.hasCauses(about("web", "instance_failing", "requests_failing"))
+	s.hasCauses(about("web", "instance_failing", "requests_failing", "instance_limit_near"))
 	victim := s.injure("leak")
 	s.names(about("web", "instance_failing", "requests_failing"), s.nodes...)
 	s.await(2*time.Minute, "its replacement", s.replaces(victim))
