@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"go/ast"
 	"go/parser"
@@ -43,6 +44,10 @@ func TestFieldDocs(t *testing.T) {
 		_, shown := schemas[typ]
 		return !shown && typ != "List"
 	})
+	if docs["Verdict"] == docs["Finding.verdict"] {
+		t.Errorf("client.Verdict and fsm.Verdict share the description %q", docs["Verdict"])
+	}
+
 	var got bytes.Buffer
 	enc := json.NewEncoder(&got)
 	enc.SetEscapeHTML(false)
@@ -57,7 +62,7 @@ func TestFieldDocs(t *testing.T) {
 	}
 }
 
-// resolve follows what collectFields left: "@Type" for a field with the comment
+// resolve follows what collectFields left: "@package/Type" for a field with the comment
 // of its type, and "Type." for the structs that one embeds.
 func resolve(docs map[string]string) {
 	for _, typ := range slices.Repeat(slices.Sorted(maps.Keys(docs)), 2) { // twice, for structs that embed in turn
@@ -76,7 +81,8 @@ func resolve(docs map[string]string) {
 	maps.DeleteFunc(docs, func(key, _ string) bool { return strings.HasSuffix(key, ".") })
 	for key, text := range docs {
 		if of, ok := strings.CutPrefix(text, "@"); ok {
-			docs[key] = docs[of]
+			_, name, _ := strings.Cut(of, "/")
+			docs[key] = cmp.Or(docs["types/"+name], docs[of]) // fsm has aliases of the package types
 		}
 	}
 	maps.DeleteFunc(docs, func(_, text string) bool { return text == "" })
@@ -92,19 +98,23 @@ func collectDocs(f *ast.File, docs map[string]string) {
 		for _, spec := range gen.Specs {
 			typ := spec.(*ast.TypeSpec)
 			name := strings.ToUpper(typ.Name.Name[:1]) + typ.Name.Name[1:] // as huma names a schema
-			if docs[name] == "" {
-				docs[name] = textOf(typ.Doc, gen.Doc)
+			text := textOf(typ.Doc, gen.Doc)
+			docs[f.Name.Name+"/"+name] = text
+
+			// Only a struct has a schema, so its comment wins over that of a namesake such as fsm.Verdict.
+			fields, isStruct := typ.Type.(*ast.StructType)
+			if !isStruct {
+				continue
 			}
-			if fields, ok := typ.Type.(*ast.StructType); ok {
-				collectFields(name, fields, docs)
-			}
+			docs[name] = cmp.Or(docs[name], text)
+			collectFields(f.Name.Name, name, fields, docs)
 		}
 	}
 }
 
 // collectFields gives a field without a comment of its own the one of a field
 // above that names it ("Rise and Fall are …"), or else that of its type.
-func collectFields(typ string, s *ast.StructType, docs map[string]string) {
+func collectFields(pkg, typ string, s *ast.StructType, docs map[string]string) {
 	above := docs[typ]
 	for _, field := range s.Fields.List {
 		if of, ok := embedded(field); ok {
@@ -120,7 +130,7 @@ func collectFields(typ string, s *ast.StructType, docs map[string]string) {
 		} else if slices.Contains(strings.FieldsFunc(above, func(r rune) bool { return !unicode.IsLetter(r) }), field.Names[0].Name) {
 			text = above
 		} else if of, ok := field.Type.(*ast.Ident); ok && of.IsExported() {
-			text = "@" + of.Name
+			text = "@" + pkg + "/" + of.Name
 		}
 		if text != "" {
 			docs[typ+"."+name] = text
