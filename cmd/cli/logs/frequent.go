@@ -100,7 +100,9 @@ func mostFrequent(samples []sample, baselineEnd time.Time) (best *FrequentLine) 
 		l.IsNew = hasBaseline
 		l.isError = errorWords.MatchString(l.Text)
 
-		isCandidate := l.Count > 1 && !routine[shape] && (l.IsNew || l.isError)
+		isRepeatedError := l.isError && l.Count > 1
+		isRepeatedNew := l.IsNew && l.Count > len(samples) // each added instance prints its startup lines once
+		isCandidate := !routine[shape] && (isRepeatedError || isRepeatedNew)
 		if isCandidate && (best == nil || l.outranks(best)) {
 			best = l
 		}

@@ -104,6 +104,7 @@ func TestFrequentLine(t *testing.T) {
 		"also an hour ago":        {[][]string{merged(printed(-3600, -3590, noFiles), printed(0, 5, noFiles))}, "5 times, new: " + noFiles},
 		"a tail after the onset":  {[][]string{merged(printed(-600, 900, access+"\nlogin failed"), printed(890, 895, noFiles))}, "5 times, new: " + noFiles},
 		"a replaced instance":     {[][]string{printed(10, 60, access), merged(chatty, printed(0, 5, "waiting"))}, "5 times, new: waiting"},
+		"added instances":         {[][]string{merged(chatty), printed(9, 10, "listening on :#"), printed(10, 11, "listening on :#")}, ""},
 		"only young instances":    {[][]string{merged(printed(10, 60, access), printed(10, 15, noFiles))}, "5 times: " + noFiles},
 		"no timestamps":           {[][]string{untimed(merged(chatty, printed(0, 5, noFiles)))}, "5 times: " + noFiles},
 		"no timestamps, no error": {[][]string{untimed(merged(chatty))}, ""},
