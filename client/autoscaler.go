@@ -7,16 +7,27 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Why explains a group's desired size. It is computed on request and not stored.
+// Why is an explanation of a group's desired size, with the verdict on its requests.
 type Why struct {
 	fsm.Why
-	// Verdict says whether the group's requests are slow, wait or fail, and why. It is absent if nothing has been measured.
+	// Verdict says whether the group's requests are slow, wait or fail, and why. It is present only if the request asks
+	// for it, and something has been measured.
 	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
-// Why explains the desired size of a group, and the speed of its responses.
-func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*Why, error) {
-	return c.get[Why](ctx, path("groups", group, "why"), opts)
+// Why explains the desired size of a group.
+func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Why, error) {
+	return c.get[fsm.Why](ctx, path("groups", group, "why"), opts)
+}
+
+// WhyWithVerdict is [Client.Why] with the verdict on the group's requests. It costs the node as much as [Client.Status].
+func (c *Client) WhyWithVerdict(ctx context.Context, group string, opts ...Option) (*Why, error) {
+	route := path("groups", group, "why")
+	why, err := c.get[Why](ctx, route, append([]Option{query("verdict", "true")}, opts...))
+	if CodeOf(err) == fsm.Invalid { // a node of 0.8.0 refuses that parameter
+		return c.get[Why](ctx, route, opts)
+	}
+	return why, err
 }
 
 // ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -49,6 +50,11 @@ type Caller struct {
 	Routes map[string]RouteScope `json:"routes"`
 	// Denied says why the caller may not use each of the other operations, as in "requires the role admin".
 	Denied map[string]string `json:"denied,omitempty"`
+}
+
+// Whoami returns the role of the client's token, and the operations that it may use.
+func (c *Client) Whoami(ctx context.Context, opts ...Option) (*Caller, error) {
+	return c.get[Caller](ctx, path("whoami"), opts)
 }
 
 // RouteScope limits an operation to some names. An absent list sets no limit.

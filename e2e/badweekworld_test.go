@@ -301,7 +301,7 @@ func (d *day) isSized(group string, least, most int) func() error {
 
 func (d *day) why(group string) *client.Why {
 	d.t.Helper()
-	why, err := d.reader.Why(d.t.Context(), group)
+	why, err := d.reader.WhyWithVerdict(d.t.Context(), group)
 	must(d.t, err)
 	return why
 }

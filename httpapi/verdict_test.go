@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,13 +56,14 @@ func TestNoAdviceToGrowAgainstTheVerdict(t *testing.T) {
 		a := newAPI(t, withShopTraffic(step))
 		a.holdShop()
 
-		why := want[client.Why](t, a.do("GET", "/v1/groups/shop/why", ""), 200)
+		why := want[client.Why](t, a.do("GET", "/v1/groups/shop/why?verdict=true", ""), 200)
 		if why.Verdict == nil || why.Verdict.Place != place || len(why.Verdict.Rows) == 0 {
 			t.Fatalf("got %+v, want the place %q", why.Verdict, place)
 		}
 
 		status := want[client.GroupStatus](t, a.do("GET", "/v1/groups/shop/status", ""), 200)
-		for _, text := range []string{strings.Join(why.Held, "; "), status.Explanation} {
+		plain := want[fsm.Why](t, a.do("GET", "/v1/groups/shop/why", ""), 200)
+		for _, text := range []string{strings.Join(why.Held, "; "), strings.Join(plain.Held, "; "), status.Explanation} {
 			advisesGrowth := strings.Contains(text, "--max")
 			if advisesGrowth != (place == "") || !strings.Contains(text, why.Verdict.Hint) {
 				t.Errorf("with the place %q, the advice is %q", place, text)
@@ -74,9 +76,28 @@ func TestWhyWithoutAVerdict(t *testing.T) {
 	a := newAPI(t, withShopTraffic(diagnosis.Flow{Requests: 500}))
 	a.holdShop()
 
-	for _, path := range []string{"/v1/groups/shop/why?verdict=false", "/v1/groups/web/why"} {
+	for _, path := range []string{"/v1/groups/shop/why", "/v1/groups/web/why?verdict=true"} {
 		if why := want[client.Why](t, a.do("GET", path, ""), 200); why.Verdict != nil || why.Summary == "" {
 			t.Errorf("%s returns %+v", path, why)
+		}
+	}
+}
+
+func TestPollingAGroupCostsNoDiagnosis(t *testing.T) {
+	var diagnoses atomic.Int32
+	a := newAPI(t, func(c *httpapi.Config) {
+		c.Evidence = func(context.Context) diagnosis.Evidence {
+			diagnoses.Add(1)
+			return diagnosis.Evidence{}
+		}
+	})
+	a.holdShop()
+
+	for path, wanted := range map[string]int32{"web/why": 0, "web/status": 0, "web/why?verdict=true": 1, "shop/why?verdict=true": 1} {
+		diagnoses.Store(0)
+		want[map[string]any](t, a.do("GET", "/v1/groups/"+path, ""), 200)
+		if got := diagnoses.Load(); got != wanted {
+			t.Errorf("%s makes %d diagnoses, want %d", path, got, wanted)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,23 +16,97 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// serveVerdict serves the group web, which is at its maximum and has no policy. Only the log of the instance web-07 may be read.
-func serveVerdict(t *testing.T, v *client.Verdict) string {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// Client.Why keeps the result of release 0.8.0, because all of the package client is stable.
+var _ func(*client.Client, context.Context, string, ...client.Option) (*fsm.Why, error) = (*client.Client).Why
+
+// logReader may read the logs of all groups.
+var logReader = client.Caller{Routes: map[string]client.RouteScope{"get-instance-logs": {}}}
+
+// verdictNode serves the group web, which is at its maximum and has no policy. Only the instance web-07 has a log.
+// Without a verdict, it is a node of release 0.8.0.
+func verdictNode(v *client.Verdict, caller client.Caller) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case "/v1/groups/web/why":
-			_ = json.NewEncoder(w).Encode(client.Why{Why: fsm.Why{Group: "web", Summary: "web stays"}, Verdict: v})
+			why := client.Why{Why: fsm.Why{Group: "web", Summary: "web stays"}}
+			if r.FormValue("verdict") == "true" && v == nil {
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(http.StatusBadRequest)
+				_ = json.NewEncoder(w).Encode(client.Problem{Code: fsm.Invalid, Detail: "query is not valid"})
+				return
+			}
+			if r.FormValue("verdict") == "true" {
+				why.Verdict = v
+			}
+			_ = json.NewEncoder(w).Encode(why)
 		case "/v1/groups/web":
 			_ = json.NewEncoder(w).Encode(fsm.Group{Name: "web", MinSize: 2, MaxSize: 2})
+		case "/v1/whoami":
+			_ = json.NewEncoder(w).Encode(caller)
 		case "/v1/instances/web-07/logs":
 			_, _ = io.WriteString(w, strings.Repeat("- Too many open files\n", 3))
 		default:
-			w.WriteHeader(http.StatusForbidden)
+			w.WriteHeader(http.StatusNotFound)
 		}
-	}))
-	t.Cleanup(server.Close)
-	return server.URL
+	}
+}
+
+// runWhy runs `group why web` against a node, and returns its output.
+func runWhy(ctx context.Context, t *testing.T, node http.HandlerFunc, flags ...string) string {
+	t.Helper()
+	server := httptest.NewServer(node)
+	defer server.Close()
+
+	env := map[string]string{"PACELINE_ENDPOINTS": server.URL, "PACELINE_LOGIN_FILE": filepath.Join(t.TempDir(), "login.json")}
+	var got strings.Builder
+	root := cli.New(cli.Options{In: strings.NewReader(""), Out: &got, Err: &got, Env: func(name string) string { return env[name] }})
+	if code := cli.Run(ctx, root, append([]string{"group", "why", "web"}, flags...)); code != 0 {
+		t.Errorf("it exits with %d, and prints\n%s", code, &got)
+	}
+	return got.String()
+}
+
+func TestWhyRequestsOnlyLogsThatItMayRead(t *testing.T) {
+	limitedTo := func(pattern string) client.Caller {
+		return client.Caller{Routes: map[string]client.RouteScope{"get-instance-logs": {Names: []string{pattern}}}}
+	}
+	v := &client.Verdict{Symptom: "slow", Instances: []string{"web-07"}}
+
+	for name, c := range map[string]struct {
+		caller client.Caller
+		reads  bool
+	}{
+		"a viewer":         {client.Caller{}, false},
+		"another team":     {limitedTo("shop-*"), false},
+		"the group's team": {limitedTo("w*"), true},
+	} {
+		// The node would send its log to anybody, so the output shows whether it was requested.
+		got := runWhy(t.Context(), t, verdictNode(v, c.caller))
+		if strings.Contains(got, "Too many open files") != c.reads {
+			t.Errorf("%s gets\n%s", name, got)
+		}
+	}
+}
+
+func TestWatchOfWhyDoesNotWaitForAWrite(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	node := verdictNode(&client.Verdict{}, logReader)
+	runWhy(ctx, t, func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("index") {
+			w.Header().Set(client.HeaderIndex, "7")
+			node(w, r)
+			return
+		}
+
+		if wait := r.FormValue("wait"); wait != "5s" {
+			t.Errorf("a new verdict may stay unseen for %s", wait)
+		}
+		interrupt()
+		<-r.Context().Done()
+	}, "--watch")
 }
 
 func TestWhyShowsTheVerdict(t *testing.T) {
@@ -88,12 +163,8 @@ instance web-02 on n1   18      0        -         -
 web stays
 `},
 	} {
-		env := map[string]string{"PACELINE_ENDPOINTS": serveVerdict(t, c.verdict), "PACELINE_LOGIN_FILE": filepath.Join(t.TempDir(), "login.json")}
-		var got strings.Builder
-		root := cli.New(cli.Options{In: strings.NewReader(""), Out: &got, Err: &got, Env: func(name string) string { return env[name] }})
-
-		if code := cli.Run(t.Context(), root, []string{"group", "why", "web"}); code != 0 || got.String() != c.want {
-			t.Errorf("%s: it exits with %d, and prints\n%s\nwant\n%s", name, code, got.String(), c.want)
+		if got := runWhy(t.Context(), t, verdictNode(c.verdict, logReader)); got != c.want {
+			t.Errorf("%s: it prints\n%s\nwant\n%s", name, got, c.want)
 		}
 	}
 }

@@ -30,7 +30,10 @@ func groupWhy(env *command.Env) *cobra.Command {
 	cmd := env.Verb("why NAME", "Explain a group's size, and why its requests are slow or fail", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			verdicts := verdictPrinter{out: env.Out, client: c, group: args[0]}
-			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *client.Why) error {
+			read := func(ctx context.Context, opts ...client.Option) (*client.Why, error) {
+				return c.WhyWithVerdict(ctx, args[0], append(opts, client.WithFilter("wait", verdictWait))...)
+			}
+			return command.Watch(ctx, env.Out, *watch, read, func(w io.Writer, why *client.Why) error {
 				if !env.Out.ForPeople() {
 					return env.Out.EncodeTo(w, why)
 				}

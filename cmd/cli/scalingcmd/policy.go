@@ -196,12 +196,7 @@ func policyList(env *command.Env) *cobra.Command {
 		if err != nil || !env.Out.ForPeople() || len(list.Items) == 0 {
 			return list, err
 		}
-
-		why, err := c.Why(ctx, group, client.WithFilter("verdict", "false"))
-		if err != nil { // a node of 0.8.0 refuses that parameter
-			why, err = c.Why(ctx, group)
-		}
-		if err == nil { // the list is useful without it
+		if why, err := c.Why(ctx, group); err == nil { // the list is useful without it
 			for _, st := range why.Policies {
 				status[group+"/"+st.Policy] = st
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"path"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -22,6 +23,8 @@ const (
 	nearShare = 0.9
 	// logsEvery is how often a watch reads the logs at most.
 	logsEvery = 10 * time.Second
+	// verdictWait bounds a watch's blocking read, because a verdict changes without any write to the state.
+	verdictWait = "5s"
 )
 
 // verdictPrinter prints what is wrong with a group's requests and resources.
@@ -44,7 +47,7 @@ func (p *verdictPrinter) print(ctx context.Context, w io.Writer, v *client.Verdi
 		return
 	}
 
-	if time.Since(p.lineReadAt) >= logsEvery {
+	if time.Since(p.lineReadAt) >= logsEvery && p.mayReadLogs(ctx) {
 		p.line = logs.ReadFrequentLine(ctx, p.client, suspects(v, near), v.Since)
 		p.lineReadAt = time.Now()
 	}
@@ -61,6 +64,21 @@ func (p *verdictPrinter) print(ctx context.Context, w io.Writer, v *client.Verdi
 	if v.Symptom != "" {
 		printRows(w, shownRows(v))
 	}
+}
+
+// mayReadLogs asks whether the caller may read the group's logs, because the audit trail would record each refused read.
+func (p *verdictPrinter) mayReadLogs(ctx context.Context) bool {
+	caller, err := p.client.Whoami(ctx, client.Once())
+	if err != nil {
+		return false
+	}
+
+	scope, isAllowed := caller.Routes["get-instance-logs"]
+	namesGroup := func(pattern string) bool {
+		isMatch, _ := path.Match(pattern, p.group)
+		return isMatch
+	}
+	return isAllowed && (len(scope.Names) == 0 || slices.ContainsFunc(scope.Names, namesGroup))
 }
 
 // withoutReferral removes the end of a finding's hint that refers to the very command that prints it.
@@ -85,10 +103,7 @@ func nearLimits(v *client.Verdict) (near []client.ResourceUse) {
 }
 
 func describeUse(r client.ResourceUse) string {
-	user := "a machine"
-	if r.Instance != "" {
-		user = "instance " + output.ShortID(r.Instance)
-	}
+	user := "instance " + output.ShortID(r.Instance)
 
 	var text string
 	switch r.Resource {

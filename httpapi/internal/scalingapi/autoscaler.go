@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"sync"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,7 +22,7 @@ func (h *Handlers) AutoscalerRoutes() []*api.Route {
 	list := []*api.Route{
 		{ID: "get-why", Method: http.MethodGet, Path: group + "/why", Tag: "why", Summary: "Explain a group's size, and why its requests are slow or fail",
 			Access: api.Viewer, Read: true, Answer: client.Why{}, Handle: h.getWhy,
-			Query: []api.Param{{Name: "verdict", Kind: "boolean", Doc: "Set to false to skip the verdict, which costs as much as the cluster's status."}}},
+			Query: []api.Param{{Name: "verdict", Kind: "boolean", Doc: "Adds the verdict on the group's requests, which costs as much as the cluster's status."}}},
 		{ID: "list-suspensions", Method: http.MethodGet, Path: "/v1/autoscaler/suspensions", Tag: tag, Summary: "List active suspensions",
 			Access: api.Viewer, Read: true, Paged: true, Answer: client.List[fsm.Suspension]{}, Handle: listSuspensions},
 	}
@@ -56,12 +57,13 @@ func (h *Handlers) getWhy(c *api.Call) error {
 	}
 
 	why := client.Why{Why: policy.Explain(g.Name, b, shadows, now)}
-	if c.Query.Get("verdict") == "" || c.Query.Flag("verdict") {
-		why.Verdict = h.deps.Verdict(c, s, g.Name)
+	verdict := sync.OnceValue(func() *client.Verdict { return h.deps.Verdict(c, s, g.Name) })
+	if c.Query.Flag("verdict") {
+		why.Verdict = verdict()
 	}
 
 	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsPinned { // Explain has named that limit with its remedy
-		why.Held = append(why.Held, held.Given(why.Verdict).String())
+		why.Held = append(why.Held, held.Given(verdict()).String())
 	}
 	if g.EveryNode {
 		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, format.Count(g.Desired, "instance"))

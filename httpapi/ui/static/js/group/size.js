@@ -26,6 +26,7 @@ const oldestFirst = memo(items => items.toReversed())
 const told = memo(items => telling(items).slice(0, 12))
 
 const scales = g => g.minSize < g.maxSize
+const whyOf = g => read(pathOf(g, 'why?verdict=true')).value
 
 export function size(g, draw) {
   const at = Number(param('at')) || null, range = chosenRange(at)
@@ -34,7 +35,7 @@ export function size(g, draw) {
   const list = h('section', { key: 'instances' }, h('h2', null, 'Instances'), instances(g))
   return [
     tally(g, state).healthy < wanted(g) && !showsFailure(g) && failureOf(g, g),
-    verdict(read(pathOf(g, 'why')).value?.verdict),
+    verdict(whyOf(g)?.verdict),
     explains(g, at) ? [h('div', { key: 'why', class: 'split' }, graphs, reasons(g, at, chosen)), list]
       : [list, h('div', { key: 'charts' }, h('h2', null, 'History'), graphs)],
     h('section', { key: 'story' }, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
@@ -56,7 +57,7 @@ function decisionsOf(g, range) {
 const explains = (g, at) => scales(g) || Boolean(at)
 
 function reasons(g, at, chosen) {
-  const present = read(pathOf(g, 'why')).value
+  const present = whyOf(g)
   return h('aside', { 'aria-live': at ? 'polite' : 'off' },
     known(read(pathOf(g, 'activities?type=scaled')), ({ items }) => why(g, at, lastChange(items, at), at ? chosen : present)))
 }

@@ -8,7 +8,7 @@ import { bytes, ms, num, sentence, short, stamp } from '../words.js'
  * @typedef {{
  *   kind: string, stage?: string, instance?: string, node?: string, count: number, errors?: number, typicalMs?: number, usualMs?: number,
  * }} Row
- * @typedef {{ instance?: string, resource: string, used: number, limit: number, fullInSeconds?: number }} Use
+ * @typedef {{ instance: string, resource: string, used: number, limit: number, fullInSeconds?: number }} Use
  * @typedef {{ symptom?: string, cause?: string, hint?: string, since?: string, instances?: string[], rows?: Row[], resources?: Use[] }} Verdict
  */
 
@@ -48,7 +48,7 @@ const nearLimits = ({ symptom, resources = [] }) => resources
 
 /** @param {Use} use */
 function describeUse({ instance, resource, used, limit, fullInSeconds }) {
-  const user = instance ? `Instance ${short(instance)}` : 'A machine'
+  const user = `Instance ${short(instance)}`
   const outlook = fullInSeconds ? `, and will reach that limit in about ${Math.ceil(fullInSeconds / 60)} min` : ''
 
   if (resource === 'CPU') return `${user} uses ${used}% of its CPU.`
