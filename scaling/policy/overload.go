@@ -127,6 +127,9 @@ func (d *decider) continueOverload() {
 		d.noteInFlight()
 	}
 
+	if d.hasOutgrownRelief() {
+		d.keepRelief()
+	}
 	if o.State == fsm.OverloadTrial {
 		d.judgeTrial()
 	} else if d.traffic.lasts {
@@ -141,10 +144,12 @@ func (d *decider) continueOverload() {
 func (d *decider) pauseOverload() {
 	o := &d.Overload
 	hasJustEnded := o.LastAt == d.basis.Memory.Last.At.Unix()
+	isRelieved := false
 	switch {
 	case o.State != fsm.OverloadTrial || d.Serving <= o.Before.Serving:
 	case d.Rules >= rulesOfOutages:
 		d.judgeRelief(hasJustEnded)
+		isRelieved = d.reliefShowsCapacity(hasJustEnded)
 	case !d.hasClearlyEnded():
 		if hasJustEnded {
 			o.After.Serving = d.Serving
@@ -158,9 +163,7 @@ func (d *decider) pauseOverload() {
 
 	switch {
 	case o.Distorted || d.hasDeliveryTimeouts():
-	case o.State == fsm.OverloadHelped && hasJustEnded:
-		d.learnCapacity()
-	case d.awaitsLastingRelief() && hasJustEnded && d.hasClearlyEnded(): // at once, for the load may still be rising
+	case isRelieved || (o.State == fsm.OverloadHelped && hasJustEnded):
 		d.learnCapacity()
 	case d.hasOutgrownOverload():
 		d.learnTentatively()

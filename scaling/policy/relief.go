@@ -61,15 +61,43 @@ func (d *decider) judgeRelief(hasJustEnded bool) {
 	case secondsBetween(o.LastAt, d.At.Unix()) < lastingTime:
 		o.PerInstance = perInstanceOf(o)
 	case areNoFewer:
-		floor := d.floorOfRelief()
-		d.keepTrial()
-		o.Floor = floor
+		d.keepRelief()
+		o.InFlight = 0
 	case t.completed >= t.arriving/2: // the load has gone, which proves nothing; it may return before the overload ends
 		o.State, o.Floor = fsm.OverloadObserved, d.floorOfRelief()
 	default: // requests now fail at once
 		o.After = fsm.Throughput{Serving: d.Serving, Rate: Round(t.completed), Seconds: d.interval()}
 		d.giveUpTrial()
 	}
+}
+
+// reliefShowsCapacity reports whether to learn the capacity from a trial that has ended an overload. That does not wait for
+// the relief to last, because the load may still be rising. An end of timeouts is clear only later, and then confirms or
+// corrects the capacity from before.
+func (d *decider) reliefShowsCapacity(hasJustEnded bool) bool {
+	o := &d.Overload
+	hasOlderCapacity := d.Capacity.Requests != 0 && d.Capacity.At <= o.LastAt
+	hasHelped := d.awaitsLastingRelief() || o.State == fsm.OverloadHelped
+	return hasHelped && d.hasClearlyEnded() && (hasJustEnded || hasOlderCapacity)
+}
+
+// hasOutgrownRelief reports whether an overload has returned at a clearly higher throughput than before the trial that ended
+// it. The load has risen, so the next trial must not wait for the rest of this one's instances.
+func (d *decider) hasOutgrownRelief() bool {
+	o, t := &d.Overload, &d.traffic
+	if !d.awaitsLastingRelief() || o.After.Seconds > 0 || d.Serving <= o.Before.Serving || t.seconds == 0 {
+		return false
+	}
+
+	gain, expected, noise := d.gainOf(fsm.Throughput{Rate: t.completed, Seconds: t.seconds})
+	return gain > max(gainShare*expected, noise)
+}
+
+// keepRelief keeps a trial, with those of its instances that have ended the overload.
+func (d *decider) keepRelief() {
+	floor := d.floorOfRelief()
+	d.keepTrial()
+	d.Overload.Floor = floor
 }
 
 // awaitsLastingRelief reports whether a trial's instances have served at the end of an overload, and it is not yet kept.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -51,25 +52,30 @@ func (d *decider) responseSeconds() (seconds float64, ok bool) {
 	return r.Value / 1000, isMeasured && r.Value > 0 && succeeds
 }
 
-// learnPace follows a better pace quickly, and a worse one slowly.
+// learnPace follows a better pace quickly, and a worse one slowly. Slow responses raise no throughput, because an overload
+// by more load begins with them, and its load would then pass for the usual one.
 func (d *decider) learnPace() {
 	seconds, ok := d.responseSeconds()
 	u, fading := &d.Usual, 1+paceFading*d.interval()
-	open, _ := d.Reading("inflight")
 	switch {
-	case d.traffic.known && d.traffic.arriving+open.Total == 0:
-		*u = fsm.Pace{}
 	case !ok:
 	case u.Requests == 0:
 		u.Requests, u.Seconds = Round(d.traffic.completed), Round(seconds)
 	default:
-		u.Requests = Round(max((u.Requests+d.traffic.completed)/2, u.Requests/fading))
+		completed := d.traffic.completed
+		if seconds > asFastWithin*u.Seconds {
+			completed = min(completed, u.Requests)
+		}
+		u.Requests = Round(max((u.Requests+completed)/2, u.Requests/fading))
 		u.Seconds = Round(min((u.Seconds+seconds)/2, u.Seconds*fading))
 	}
 }
 
-// hasUsualPace reports whether the group serves no more than its usual load, and as fast as usual.
+// hasUsualPace reports whether the group serves no more than its usual load, and as fast as usual. The load is the
+// highest of several evaluations, because a higher one also dips by chance.
 func (d *decider) hasUsualPace() bool {
+	var buffer [fsm.RecentSamples]float64
+	recent := recentOf(d.basis.Memory.AppendTotals(buffer[:0], "requests", &d.Observation))
 	seconds, ok := d.responseSeconds()
-	return ok && seconds <= asFastWithin*d.Usual.Seconds && d.traffic.arriving <= similarWithin*d.Usual.Requests
+	return ok && seconds <= asFastWithin*d.Usual.Seconds && slices.Max(recent[:levelSpan]) <= similarWithin*d.Usual.Requests
 }

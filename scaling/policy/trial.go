@@ -155,6 +155,9 @@ func (d *decider) beginTrial() {
 
 	o.State, o.TrialSize, o.TrialAt = fsm.OverloadTrial, min(size, d.largestTrial()), d.At.Unix()
 	o.Before, o.After = o.After, fsm.Throughput{}
+	if o.Proportional { // the requests in flight at a fraction of this throughput are no measure for this trial
+		o.InFlight = 0
+	}
 	d.noteInFlight()
 }
 
@@ -180,11 +183,8 @@ func (d *decider) judgeTrial() {
 		return
 	}
 
-	// A group that completes almost nothing must gain a noticeable part of what arrives.
-	added := float64(d.Serving)/float64(o.Before.Serving) - 1
-	expected := added * max(o.Before.Rate, 0.05*d.traffic.arriving)
-	noise := noiseMargin * math.Sqrt(max(o.Before.Rate, o.After.Rate)*(1/o.Before.Seconds+1/o.After.Seconds))
-	gain := o.After.Rate - o.Before.Rate
+	added := d.addedShare()
+	gain, expected, noise := d.gainOf(o.After)
 
 	// Few responses cannot prove a gain. It is believed if the trial was too small to end the overload.
 	wasTooSmall := d.hadQueue() || o.Before.Rate*(1+added) < d.traffic.arriving*(1-headroom)
@@ -200,6 +200,22 @@ func (d *decider) judgeTrial() {
 	default:
 		d.giveUpTrial()
 	}
+}
+
+// addedShare returns by what share the serving instances have grown since the latest trial began.
+func (d *decider) addedShare() float64 {
+	return float64(d.Serving)/float64(d.Overload.Before.Serving) - 1
+}
+
+// gainOf compares a throughput with the one before the latest trial. It returns the gain, the gain that would be in
+// proportion to the added instances, and the gain that chance explains.
+func (d *decider) gainOf(after fsm.Throughput) (gain, expected, noise float64) {
+	before := d.Overload.Before
+
+	// A group that completes almost nothing must gain a noticeable part of what arrives.
+	expected = d.addedShare() * max(before.Rate, 0.05*d.traffic.arriving)
+	noise = noiseMargin * math.Sqrt(max(before.Rate, after.Rate)*(1/before.Seconds+1/after.Seconds))
+	return after.Rate - before.Rate, expected, noise
 }
 
 // keepTrial ends a trial that has raised the throughput, or ended the overload.
