@@ -303,7 +303,7 @@ func (d *diskSpace) admit(s *shard, b *begun) {
 
 func (d *diskSpace) errFull(store uint64) error {
 	return fsm.Errorf(fsm.OutOfMemory, "node", d.e.seen.Load().NodeWith(store), "has no disk space for more keys and values").
-		WithHint("delete keys or keyspaces, or free disk space on that node; see `paceline status`")
+		WithHint("free disk space on that node; `paceline status` says whether keys or other files take it")
 }
 
 // refusesCopy reports whether the store has no disk space to catch up with a shard. The caller has the shard's lock.

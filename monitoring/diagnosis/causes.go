@@ -120,6 +120,8 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return d.firstFound(id.name, string(PeerPortBlocked), string(LargePacketsLost))
 	case string(fsm.ConditionLogNotApplied):
 		return d.firstFound(id.name, diskSlow)
+	case string(fsm.ConditionStoreFull):
+		return d.firstFound(id.name, string(fsm.ConditionDiskFull))
 	case "key_requests_failing":
 		return d.firstFound(id.name, nodeFlapping, diskSlow)
 	case "upgrade_blocked":
@@ -138,12 +140,11 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "too_few_healthy", "group_degraded":
 		return d.causeOfShortage(id)
 	case "requests_failing":
-		return d.causeOfErrors(id)
+		return cmp.Or(d.causeOfErrors(id), d.partOfVerdict(id))
 	case "requests_waiting", "requests_hanging":
-		return cmp.Or(d.firstFound(id.name, groupNotServing), d.failingDependency(id), d.absentHost(id))
+		return cmp.Or(d.firstFound(id.name, groupNotServing), d.failingDependency(id), d.absentHost(id), d.partOfVerdict(id))
 	case requestsSlow:
-		follows := d.groupNamed[id.name].verdict.follows
-		return cmp.Or(d.firstFound(id.name, requestFaults...), d.firstFound(follows.name, follows.code), d.failingDependency(id))
+		return cmp.Or(d.firstFound(id.name, requestFaults...), d.partOfVerdict(id), d.failingDependency(id))
 	case nodeSlow:
 		return d.firstFound(id.name, cpuPressure, memoryPressure, nodeFlapping, diskSlow)
 	case nodeLimitNear:
@@ -160,6 +161,14 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return d.firstFound(id.name, nodeCannotRun)
 	case "backup_failed":
 		return d.firstFound(id.name, "backup_key_missing")
+	}
+	return identity{}
+}
+
+// partOfVerdict returns the finding of the node, key or dependency that the verdict of a group's finding names, or zero.
+func (d *diagnosis) partOfVerdict(id identity) identity {
+	if g := d.groupNamed[id.name]; g.judgedBy == id.code {
+		return d.firstFound(g.verdict.follows.name, g.verdict.follows.code)
 	}
 	return identity{}
 }

@@ -19,21 +19,21 @@ func (d *diagnosis) wholeGroup(t trouble) verdict {
 	usual, overload, why := d.wholePastOf(t), d.overloadOf(t.group), "paceline group why "+t.Name
 	asked, served := d.growthOfLoad(t, usual)
 	isRefusing, mayGrow, hasHelped := t.isRefusing(), overload.Failures == 0, overload.State == fsm.OverloadHelped
-	isFull := hasHelped || d.table.groups[t.Name].sumSince(t.since).Waiting > 0
+	isFull := hasHelped || d.table.groups[t.Name].sumSince(d.Now.Add(-reportMaxAge)).Waiting > 0
 
 	deploy, other := d.rolloutBefore(t), d.slowDependency(t)
 	short, exhausted := d.faultOfAllNodes(t.group, cpuPressure, memoryPressure), d.exhaustedByAll(t.group)
-	outside := verdict{place: client.PlaceOutside, hint: shortfall.SlowDependencyRemedy(t.Name)}
+	outside := verdict{place: client.PlaceOutside, hint: "look for a slow dependency, such as a database, or for a client with expensive requests; details: " + why}
 	if isRefusing {
 		outside.hint = "check what it calls, such as a database, a resolver or a provider, and its new log lines: " + why
 	}
 
 	switch {
-	case other != nil && deploy == nil && !isRefusing:
+	case other != nil && deploy == nil && (!isRefusing || t.slow.steps > 0):
 		return verdict{place: client.PlaceDependency, cause: "group " + other.Name + ", on which it depends, is slow too",
 			hint: "first see: paceline group why " + other.Name, follows: identity{requestsSlow, other.Name}}
 	case served > 0 && isFull && mayGrow && !isRefusing:
-		return d.needsCapacity(t, client.PlaceLoad, fmt.Sprintf("each instance serves %.1f times its usual requests", served))
+		return d.needsCapacity(t, client.PlaceLoad, fmt.Sprintf("its load is %.1f times the usual one", served))
 	case usual.Requests == 0 && t.hasQueue && mayGrow:
 		return d.needsCapacity(t, "", "")
 	case deploy != nil:
@@ -46,7 +46,7 @@ func (d *diagnosis) wholeGroup(t trouble) verdict {
 	case exhausted != "":
 		return verdict{place: client.PlaceProgram, cause: "its instances use nearly all their " + exhausted, hint: "look for a leak, and for new log lines: " + why}
 	case asked > 0 && mayGrow:
-		return verdict{cause: fmt.Sprintf("each instance gets %.1f times its usual requests", asked),
+		return verdict{cause: fmt.Sprintf("its load is %.1f times the usual one", asked),
 			hint: "either it is too small, or clients repeat requests that a dependency holds up or fails; check that first: " + why}
 	case !mayGrow:
 		outside.cause = "a trial with more instances failed, so the cause is probably outside the group"
@@ -78,9 +78,15 @@ func (d *diagnosis) wholePastOf(t trouble) Usual {
 
 // needsCapacity returns a verdict that advises more instances, unless the group leaves some of its own idle.
 func (d *diagnosis) needsCapacity(t trouble, place, cause string) verdict {
-	all := float64(d.table.groups[t.Name].sumSince(t.since).Requests)
+	requests := func(i *fsm.Instance) float64 { return float64(d.table.parts[i.ID].sumSince(t.since).Requests) }
+	var all float64
 	for _, i := range t.instances {
-		if t.healthy > 1 && all >= minTimed && float64(d.table.parts[i.ID].sumSince(t.since).Requests) > busyShare*all {
+		all += requests(i)
+	}
+
+	for _, i := range t.instances {
+		hadPeers := slices.ContainsFunc(t.instances, func(peer *fsm.Instance) bool { return peer != i && peer.Serves() && peer.HealthSince.Before(t.since) })
+		if hadPeers && all >= minTimed && requests(i) > nodeShare*all {
 			return verdict{place: client.PlaceTiedLoad, cause: d.describe(i) + " gets nearly all its requests", hint: tiedLoadHint(i), instances: i.ID}
 		}
 	}
@@ -89,8 +95,8 @@ func (d *diagnosis) needsCapacity(t trouble, place, cause string) verdict {
 	return verdict{place: place, cause: cause, hint: hint, helps: true}
 }
 
-// growthOfLoad returns how many times its usual requests, and its usual successes, each instance has lately had. Each is 0 unless
-// it is clearly more.
+// growthOfLoad returns how many times its usual requests, and its usual successes, a group has lately had. Lost instances count as
+// more load. Each is 0 unless it is clearly more.
 func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64) {
 	traffic, from := d.table.groups[t.Name], latest(t.since, d.Now.Add(-recentWindow))
 	if len(traffic) == 0 || usual.Instances == 0 {
@@ -102,14 +108,15 @@ func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64)
 		margin = fullLoad
 	}
 	steps := math.Ceil(time.Unix(traffic.newestFirst()[0], 0).Sub(from).Seconds() / Step.Seconds())
+	size := min(float64(max(t.healthy, 1)), float64(usual.Instances)) // growth for an overload must not hide its load
 	growth := func(count, perStep float32) float64 {
-		expected := float64(perStep/usual.Instances) * float64(max(t.healthy, 1)) * max(steps, 1)
+		expected := float64(perStep/usual.Instances) * size * max(steps, 1)
 		if float64(count) <= margin*expected+2*math.Sqrt(expected) {
 			return 0
 		}
 		return float64(count) / expected
 	}
-	return growth(float32(f.Requests), usual.Requests), growth(f.Times.Count, usual.Times.Count)
+	return growth(float32(f.Requests), usual.Requests), growth(float32(successes(f)), usual.Requests)
 }
 
 // areMostAffected reports whether most instances that have had requests differ from the past by their errors, or else by their times.

@@ -16,6 +16,7 @@ func TestTheQueueOfASlowInstanceIsNoOverload(t *testing.T) {
 	signs := map[string]func(*workload){
 		"a finding": func(w *workload) { w.waiting = 30 },
 		"an evaluation": func(w *workload) {
+			w.waiting = 1
 			e := fsm.Evaluation{At: w.in.Now, From: 3, Need: 3, To: 3, Rules: fsm.CurrentRules}
 			e.Overload = fsm.Overload{State: fsm.OverloadObserved, Since: w.in.Now.Unix(), LastAt: w.in.Now.Unix()}
 			round := fsm.RecordRound{Term: fsmtest.Term, Revision: w.State().Revision()}

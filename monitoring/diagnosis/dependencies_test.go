@@ -261,7 +261,7 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 				c.setConditions("n3", fsm.ConditionLogNotApplied)
 			},
 			[]string{"log_not_applied n3 < disk_slow n3", "requests_failing app", "disk_slow n3"},
-			"check its log: paceline logs app-3",
+			"first repair node n3",
 		},
 		"and a replica that does not catch up": {
 			func(c *cluster) {

@@ -65,3 +65,17 @@ func TestDiskLimitBlamesWhatFillsTheDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestFullStoreAdvisesDeletingOnlyIfKeysFillTheDisk(t *testing.T) {
+	const mib = 1 << 20
+	for keys, hint := range map[int64]string{3 * mib: "free disk space", 140 * mib: "delete keys"} {
+		c := newCluster(t)
+		c.in.KeyDisks = map[string]diagnosis.KeyDisk{"n2": {Bytes: keys, Limit: 150 * mib}}
+		report := c.in.Reports["n2"]
+		report.Machine = &diagnosis.Machine{Usage: client.MachineUsage{DiskBytes: 380 * mib, DiskTotalBytes: 400 * mib}}
+		c.in.Reports["n2"] = report
+
+		c.setConditions("n2", fsm.ConditionStoreFull)
+		c.expectHint("store_full", hint)
+	}
+}

@@ -227,7 +227,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and restart it"},
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
 	fsm.ConditionStoreDamaged:  {"its store is damaged", "the store repairs itself from the other replicas; if this lasts, see the log of node NODE"},
-	fsm.ConditionStoreFull:     {"its store cannot grow", "delete keys or keyspaces, or free disk space on node NODE; the store resumes by itself"},
+	fsm.ConditionStoreFull:     {"its store cannot grow", "free disk space on node NODE, or enlarge its disk; the store resumes by itself"},
 	fsm.ConditionStoreSetAside: {"a damaged store was replaced", "check the disk of node NODE. If you renamed that directory yourself or accepted a loss, it may have the only copy of some keys; delete it only when no key is missing"},
 	fsm.ConditionDriverDown:    {"driver SUBJECT is down", "fix the cause, such as a stopped Docker or provisioner, and check the log of node NODE"},
 	fsm.ConditionPortNotOpen:   {"a service is unreachable", "on node NODE, stop the program that uses the port, or open it if the firewall closes it; or give the service another port"},
@@ -288,6 +288,11 @@ func nodeCondition(d *diagnosis) {
 				hint = cmp.Or(d.damageAdvice(n), hint)
 			}
 			message := strings.Join(messages, "; ")
+			if usage, isCrowded := d.otherFilesOn(n); kind == fsm.ConditionStoreFull && isCrowded {
+				message += fmt.Sprintf("; keys take %d MiB%s", d.KeyDisks[n.name].Bytes>>20, usage)
+			} else if kind == fsm.ConditionStoreFull {
+				hint = "delete keys or keyspaces, or " + hint
+			}
 			isOfMemory := kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull
 			if k := d.largestKeyspace(d.KeyMemory[n.name].ByKeyspace); isOfMemory && k != nil {
 				message += "; keyspace " + k.Name + " takes the most"

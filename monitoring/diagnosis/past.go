@@ -104,8 +104,13 @@ func (r *pastRow) endBatch(release fsm.Release, instances int, now int64) {
 	r.FrozenAt, r.steps = 0, min(r.steps+counted, pastSteps)
 	weight := float32(counted) / float32(r.steps)
 	r.Times = r.Times.Plus(r.Times, -weight).Plus(mean, weight)
-	r.Requests += weight * (float32(f.Requests)/float32(steps) - r.Requests)
 	r.Errors += weight * (float32(f.failed())/float32(steps) - r.Errors)
+
+	requests := float32(f.Requests) / float32(steps)
+	if requests > r.Requests { // a load that was served well explains no later trouble
+		weight = max(weight, 0.5)
+	}
+	r.Requests += weight * (requests - r.Requests)
 	r.Instances += weight * (float32(instances) - r.Instances)
 }
 

@@ -23,6 +23,7 @@ var trendPeriods = [...]int{3, 36, 360}
 // Trend follows the use of one resource. It keeps the lowest use of each period, so that garbage does not look like a leak.
 type Trend struct {
 	steps int
+	mean  float64
 	lows  [len(trendPeriods)][]int64 // of the last four periods, and of the current one
 	// The last estimate holds until a step, because a leak may pause.
 	fullIn int64
@@ -31,6 +32,12 @@ type Trend struct {
 
 // Observe adds the use of one [Step], and returns it with the time until a steady rise reaches the limit, if that is soon.
 func (t *Trend) Observe(u client.ResourceUse) client.ResourceUse {
+	if u.Resource == client.ResourceCPU { // it has no trend, but swings from second to second
+		t.mean += (float64(u.Used) - t.mean) / float64(min(t.steps+1, 4))
+		u.Used, t.steps = int64(t.mean), t.steps+1
+		return u
+	}
+
 	for k, period := range slices.Backward(trendPeriods[:]) {
 		lows := t.lows[k]
 		if t.steps%period == 0 {
@@ -71,7 +78,7 @@ func (d *diagnosis) useOf(i *fsm.Instance, resource string) client.ResourceUse {
 func (d *diagnosis) exhausted(i *fsm.Instance) string {
 	for _, resource := range []string{client.ResourceDescriptors, client.ResourceCPU, client.ResourceMemory} {
 		// Without a limit, CPU counts against one core. A program that uses more is not held to that.
-		if share := shareOf(d.useOf(i, resource)); share > busyShare && share < 2-busyShare {
+		if share := shareOf(d.useOf(i, resource)); share > nearShare && share < 2-busyShare {
 			return resource
 		}
 	}

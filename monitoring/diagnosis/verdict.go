@@ -89,6 +89,8 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 	case isMost(causeNoTurn):
 		return verdict{place: client.PlaceKey, hint: fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
 			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(t.Name), fsm.DurableDataName(t.Name), t.Name)}
+	case i != nil && d.hasNodeFinding(i.Node):
+		return verdict{place: client.PlaceNode, cause: d.describe(i) + " has nearly all errors", hint: "first repair node " + i.Node, instances: i.ID}
 	case i != nil && d.mayBeOneClient(i, t.errors.from):
 		return verdict{place: client.PlaceInstance, cause: d.describe(i) + " has nearly all errors, but they may all come from one client", hint: oneClientHint(i), instances: i.ID}
 	case i != nil:

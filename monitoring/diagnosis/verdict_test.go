@@ -97,13 +97,22 @@ func TestVerdicts(t *testing.T) {
 		"all are out of CPU": {
 			fault: func(w *workload) {
 				allBecome(slow, 0)(w)
-				w.uses = func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceCPU, 990) }
+				w.uses = func(id string, step int) []client.ResourceUse {
+					return use(id, client.ResourceCPU, 1000-300*(step%4/3))
+				}
 			},
 			findings: []string{"requests_slow web"}, place: client.PlaceProgram, text: "all their CPU", helps: true,
 		},
 		"more load queues": {
 			fault: allBecome(stream{perSecond: 8, takes: 3 * time.Second}, 30), findings: []string{"requests_waiting web", "requests_slow web"},
 			place: client.PlaceLoad, text: "is overloaded", helps: true,
+		},
+		"more load queues, although the group has grown": {
+			fault: func(w *workload) {
+				w.Must(fsm.SetDesired{Group: "web", To: 6})
+				w.streams, w.waiting = each(slow, "web-1", "web-2", "web-3", w.launch("n1"), w.launch("n2"), w.launch("n3")), 30
+			},
+			findings: []string{"requests_waiting web", "requests_slow web"}, place: client.PlaceLoad, helps: true,
 		},
 		"more load queues at one instance, and the others are idle": {
 			fault: func(w *workload) {
@@ -117,7 +126,7 @@ func TestVerdicts(t *testing.T) {
 		},
 		"clients repeat what times out": {
 			fault: allBecome(stream{perSecond: 12, errors: 1, cause: "timeout"}, 0), findings: []string{"requests_failing web"},
-			text: "times its usual requests",
+			text: "times the usual one",
 		},
 		"all time out, and enter through one node": {
 			fault: func(w *workload) {
@@ -143,7 +152,7 @@ func TestVerdicts(t *testing.T) {
 			findings: []string{"requests_slow web"}, place: client.PlaceOutside,
 		},
 		"more load, which does not queue": {
-			fault: allBecome(stream{perSecond: 8, takes: 3 * time.Second}, 0), findings: []string{"requests_slow web"}, text: "times its usual requests",
+			fault: allBecome(stream{perSecond: 8, takes: 3 * time.Second}, 0), findings: []string{"requests_slow web"}, text: "times the usual one",
 		},
 		"a program that uses several cores is not out of CPU": {
 			fault: func(w *workload) {
@@ -289,8 +298,15 @@ func TestSlowDependencyExplainsItsClients(t *testing.T) {
 	found := w.expect("requests_slow api", "requests_slow app", "requests_slow db")
 	contains(t, found[1].Message, "group api, on which it depends, is slow too")
 	contains(t, found[2].Message, "in its only instance, or outside the group")
-	if want := (client.ProblemRef{Code: "requests_slow", Name: "db"}); found[0].Cause != want || found[1].Cause != want {
+	want := client.ProblemRef{Code: "requests_slow", Name: "db"}
+	if found[0].Cause != want || found[1].Cause != want {
 		t.Errorf("the causes are %+v and %+v", found[0].Cause, found[1].Cause)
+	}
+
+	w.streams[3].errors, w.streams[4].errors, w.streams[5].errors = 0.2, 0.2, 0.2
+	w.run(time.Minute)
+	if p := w.findingWith("requests_failing"); p.Cause != want {
+		t.Errorf("the errors of a client that gives up are %+v", p)
 	}
 }
 
@@ -418,5 +434,18 @@ func TestLateWorkWithSlowerHandlersGetsNoCapacity(t *testing.T) {
 		c.pass(time.Minute)
 		c.reportWork("n2", durablekeys.KindAlarm, diagnosis.Work{Late: time.Minute})
 		contains(t, c.findingsOfLots()["alarms_late"].Hint, want)
+	}
+}
+
+func TestLoadThatWasServedWellExplainsNoQueue(t *testing.T) {
+	w := newCluster(t).workload(1, allOfWeb(healthy)...)
+	w.run(20 * time.Minute)
+	w.streams = allOfWeb(stream{perSecond: 12, takes: 20 * ms})
+	w.run(3 * time.Minute)
+
+	allBecome(stream{perSecond: 12, takes: 3 * time.Second}, 30)(w)
+	w.run(time.Minute)
+	if v := w.verdict("web"); v.Place != client.PlaceOutside {
+		t.Errorf("the verdict is %+v", v)
 	}
 }
