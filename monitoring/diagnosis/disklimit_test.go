@@ -72,7 +72,7 @@ func TestFullStoreAdvisesDeletingOnlyIfKeysFillTheDisk(t *testing.T) {
 		c := newCluster(t)
 		c.in.KeyDisks = map[string]diagnosis.KeyDisk{"n2": {Bytes: keys, Limit: 150 * mib}}
 		report := c.in.Reports["n2"]
-		report.Machine = &diagnosis.Machine{Usage: client.MachineUsage{DiskBytes: 380 * mib, DiskTotalBytes: 400 * mib}}
+		report.Machine = &diagnosis.Machine{Usage: client.MachineUsage{DiskTotalBytes: 400 * mib}} // the condition outlasts the files
 		c.in.Reports["n2"] = report
 
 		c.setConditions("n2", fsm.ConditionStoreFull)

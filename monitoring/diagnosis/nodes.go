@@ -288,10 +288,12 @@ func nodeCondition(d *diagnosis) {
 				hint = cmp.Or(d.damageAdvice(n), hint)
 			}
 			message := strings.Join(messages, "; ")
-			if usage, isCrowded := d.otherFilesOn(n); kind == fsm.ConditionStoreFull && isCrowded {
-				message += fmt.Sprintf("; keys take %d MiB%s", d.KeyDisks[n.name].Bytes>>20, usage)
-			} else if kind == fsm.ConditionStoreFull {
-				hint = "delete keys or keyspaces, or " + hint
+			if machine := d.Reports[n.name].Machine; kind == fsm.ConditionStoreFull && machine != nil {
+				keys, disk := d.KeyDisks[n.name].Bytes, machine.Usage.DiskTotalBytes
+				message += fmt.Sprintf("; keys take %d of the disk's %d MiB", keys>>20, disk>>20)
+				if 10*keys >= disk { // deleting fewer would not help
+					hint = "delete keys or keyspaces, or " + hint
+				}
 			}
 			isOfMemory := kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull
 			if k := d.largestKeyspace(d.KeyMemory[n.name].ByKeyspace); isOfMemory && k != nil {
