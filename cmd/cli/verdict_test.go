@@ -110,7 +110,7 @@ func TestWatchOfWhyDoesNotWaitForAWrite(t *testing.T) {
 }
 
 func TestWhyShowsTheVerdict(t *testing.T) {
-	const advice = "paceline group update web --max 10 --scale-on cpu=60\n"
+	const advice = "if it should follow its load: paceline group update web --max 10 --scale-on cpu=60\n"
 	rows := []client.VerdictRow{
 		{Kind: "request", Count: 900, Errors: 4, TypicalMs: 23.4, UsualMs: 2.04},
 		{Kind: "alarm", Stage: "commit", Count: 7, TypicalMs: 1250},
@@ -130,7 +130,7 @@ func TestWhyShowsTheVerdict(t *testing.T) {
 	}{
 		"a node without verdicts": {nil, "web stays\nhint   " + advice},
 		"a healthy group": {&client.Verdict{Rows: rows, Resources: calm}, `web stays
-  responses   typically 23ms now, and usually 2.0ms
+  responses   typically 23ms in the last minute, and usually 2.0ms
 hint          ` + advice},
 		"a leak": {&client.Verdict{Resources: leak}, `limit    instance web-07 uses 600 of its 1024 file descriptors, and will reach that limit in about 3m
 log      3 times: Too many open files

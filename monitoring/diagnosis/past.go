@@ -108,7 +108,7 @@ func (r *pastRow) endBatch(release fsm.Release, instances int, now int64) {
 
 	requests := float32(f.Requests) / float32(steps)
 	if requests > r.Requests { // a load that was served well explains no later trouble
-		weight = max(weight, 0.5)
+		weight = min(max(2*weight, 0.5), 1)
 	}
 	r.Requests += weight * (requests - r.Requests)
 	r.Instances += weight * (float32(instances) - r.Instances)

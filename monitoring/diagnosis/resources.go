@@ -108,7 +108,7 @@ func (d *diagnosis) describe(i *fsm.Instance) string {
 
 func describeUse(u client.ResourceUse) string {
 	text := fmt.Sprintf("it uses %.0f%% of its %s", 100*shareOf(u), u.Resource)
-	if u.FullInSeconds > 0 {
+	if u.FullInSeconds > 0 && shareOf(u) < 0.99 {
 		text += ", and a steady rise will reach the limit in about " + format.Age(time.Duration(u.FullInSeconds)*time.Second)
 	}
 	return text
@@ -138,10 +138,15 @@ func instancesNearLimits(d *diagnosis) {
 			}
 
 			for _, u := range []client.ResourceUse{d.useOf(i, client.ResourceDescriptors), d.useOf(i, client.ResourceMemory)} {
-				if d.isNearLimit(g, u) {
-					d.report(g.Name, time.Time{}, "look for a leak, or raise the limit; `paceline group why "+g.Name+"` compares the instances",
-						"instance %s on node %s is running out of %s: %s", i.ID, i.Node, u.Resource, describeUse(u))
+				if !d.isNearLimit(g, u) {
+					continue
 				}
+
+				hint := "look for a leak, or raise the limit; check its log: paceline logs " + i.ID
+				if d.hasEmptierPeer(g, u) { // otherwise a stop would move its load to instances that are as full
+					hint = "look for a leak; " + replaceByHand(i)
+				}
+				d.report(g.Name, time.Time{}, hint, "instance %s on node %s is running out of %s: %s", i.ID, i.Node, u.Resource, describeUse(u))
 			}
 		}
 	}
@@ -153,10 +158,13 @@ func (d *diagnosis) isNearLimit(g *group, u client.ResourceUse) bool {
 	if u.Resource == client.ResourceDescriptors {
 		return share > nearShare || (isRising && share > 0.5)
 	}
+	return isRising && (share > nearShare || (share > 0.5 && d.hasEmptierPeer(g, u)))
+}
 
-	usesFarLess := func(peer *fsm.Instance) bool {
+// hasEmptierPeer reports whether a warm instance of a group uses far less of a resource.
+func (d *diagnosis) hasEmptierPeer(g *group, u client.ResourceUse) bool {
+	return slices.ContainsFunc(g.instances, func(peer *fsm.Instance) bool {
 		other := shareOf(d.useOf(peer, u.Resource))
-		return peer.Serves() && other > 0 && 1.5*other < share && d.Now.After(d.warmSince(peer))
-	}
-	return isRising && (share > nearShare || (share > 0.5 && slices.ContainsFunc(g.instances, usesFarLess)))
+		return peer.Serves() && other > 0 && 1.5*other < shareOf(u) && d.Now.After(d.warmSince(peer))
+	})
 }

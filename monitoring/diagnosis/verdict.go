@@ -95,16 +95,23 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 		return verdict{place: client.PlaceInstance, cause: d.describe(i) + " has nearly all errors, but they may all come from one client", hint: oneClientHint(i), instances: i.ID}
 	case i != nil:
 		return verdict{place: client.PlaceInstance, cause: d.describe(i) + " has nearly all errors, while the others work", hint: replaceByHand(i), instances: i.ID}
-	case len(t.failingAt) == 1 && t.isRefusing() && t.errors.failed() >= loneErrors && t.runsBeside(t.failingAt[0].name):
+	case len(t.failingAt) == 1 && t.isRefusing() && t.errors.failed() >= loneErrors && t.servingOn(t.failingAt[0].name) > 1 && t.runsBeside(t.failingAt[0].name):
 		return verdict{place: client.PlaceNode, cause: "nearly all errors come from its instances on node " + t.failingAt[0].name, hint: slowNodeHint(t.failingAt[0].name)}
 	}
 	return verdict{}
 }
 
-// runsBeside reports whether a group has a healthy instance on another node.
-func (g *group) runsBeside(node string) bool {
-	return slices.ContainsFunc(g.instances, func(i *fsm.Instance) bool { return i.Serves() && i.Node != node })
+// servingOn counts a group's healthy instances on a node.
+func (g *group) servingOn(node string) (count int) {
+	for _, i := range g.instances {
+		if i.Serves() && i.Node == node {
+			count++
+		}
+	}
+	return count
 }
+
+func (g *group) runsBeside(node string) bool { return g.healthy > g.servingOn(node) }
 
 // worstInstance returns the instance that has nearly all of a trouble's errors while its peers work, or nil.
 func (d *diagnosis) worstInstance(t trouble) *fsm.Instance {

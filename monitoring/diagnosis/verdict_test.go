@@ -168,6 +168,21 @@ func TestVerdicts(t *testing.T) {
 			fault: becomes(stream{perSecond: 8, takes: 20 * ms, errors: 0.25}), findings: []string{"requests_failing web"},
 			place: client.PlaceInstance, text: "instance web-1 on node n1 has nearly all errors",
 		},
+		"two fail on one node": {
+			fault: func(w *workload) {
+				w.Must(fsm.SetDesired{Group: "web", To: 4})
+				w.streams = append(w.streams, stream{instance: w.launch("n1"), perSecond: 4, takes: 20 * ms, errors: 0.25})
+				w.streams[0].errors = 0.25
+			},
+			findings: []string{"requests_failing web"}, place: client.PlaceNode, text: "its instances on node n1",
+		},
+		"all fail alike, and one has most requests": {
+			fault: func(w *workload) {
+				w.streams = each(stream{perSecond: 2, takes: 20 * ms, errors: 0.2}, "web-1", "web-2", "web-3")
+				w.streams[0].perSecond = 40
+			},
+			findings: []string{"requests_failing web"}, text: "times the usual one",
+		},
 		"two fail": {
 			fault: func(w *workload) {
 				w.streams[0].errors, w.streams[1].errors = 0.25, 0.25
@@ -384,7 +399,11 @@ func TestLimits(t *testing.T) {
 			w.uses = tt.uses
 			if tt.after > 0 {
 				w.run(tt.after)
-				contains(t, w.expect("instance_limit_near web")[0].Message, "instance web-1 on node n1 is running out of")
+				found := w.expect("instance_limit_near web")[0]
+				contains(t, found.Message, "instance web-1 on node n1 is running out of")
+				if advisesStop := strings.Contains(found.Hint, "instance stop"); advisesStop != (name == "one leaks in minutes") {
+					t.Errorf("the hint is %q", found.Hint)
+				}
 			} else if codes := w.run(20 * time.Minute); len(codes) > 0 {
 				t.Errorf("it has had %v", codes)
 			}

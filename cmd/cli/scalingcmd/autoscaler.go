@@ -104,7 +104,7 @@ func showWhy(w io.Writer, why *client.Why, hint string) error {
 		line("next", strings.Join(why.Next, "; "))
 	}
 	if hint != "" {
-		line("hint", hint)
+		line("hint", "if it should follow its load: "+hint)
 	}
 	return table.Flush()
 }

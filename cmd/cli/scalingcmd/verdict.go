@@ -206,7 +206,7 @@ func healthySpeed(v *client.Verdict) string {
 		case r.UsualMs == 0:
 			return "typically " + millis(r.TypicalMs)
 		default:
-			return "typically " + millis(r.TypicalMs) + " now, and usually " + millis(r.UsualMs)
+			return "typically " + millis(r.TypicalMs) + " in the last minute, and usually " + millis(r.UsualMs)
 		}
 	}
 	return ""
