@@ -17,6 +17,9 @@ type RecordRound struct {
 	Interval Duration  `json:"interval"`
 	// Rules is that of every evaluation.
 	Rules int `json:"rules,omitempty"`
+	// HasPace says that each evaluation has a second record. At the end of the first one, its fields would cost every busy
+	// group a long run of zeros.
+	HasPace bool `json:"hasPace,omitempty"`
 	// Words and Numbers are the evaluations as [RecordRound.Add] packs them.
 	Words   []string  `json:"words"`
 	Numbers []float64 `json:"numbers"`
@@ -33,6 +36,7 @@ func (c *RecordRound) Add(group string, e *Evaluation, cause string) {
 		c.Words, c.index = []string{""}, map[string]int{"": 0}
 	}
 	c.At, c.Interval, c.Rules = e.At, e.Interval, e.Rules
+	c.HasPace = e.Rules >= rulesWithPace
 	p := packer{round: c}
 	p.evaluation(&group, e, &cause)
 }
@@ -126,8 +130,7 @@ type packer struct {
 // legacyFields is the length of an evaluation's record below [LevelOperations].
 const legacyFields = 16
 
-// rulesWithPace is the first version of the rules whose evaluations have a second record. At the end of the first record,
-// its fields would cost every busy group a long run of zeros.
+// rulesWithPace is the first version of the rules that needs [RecordRound.HasPace].
 const rulesWithPace = 5
 
 // evaluation defines the format for both directions. A new field goes to the end of its record.
@@ -149,7 +152,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	}
 
 	p.record(fields...)
-	if e.Rules >= rulesWithPace {
+	if p.round.HasPace {
 		p.record(&e.Usual.Requests, &e.Usual.Seconds, &e.Hash, &e.NoneCompleted, &e.Usual.SlowedAt)
 	}
 	if hasOverload && e.Rules != 0 {
