@@ -19,7 +19,7 @@ const (
 observe the cluster: audit trail, membership, diagnostics, conditions
 serve the API: API
 open the store: store
-serve: certificates, access log, proxy, internal ports, sampler, keys port, durable keys, diagnostics, machine, DNS, Redis, added servers, traffic history, artifacts, history, agent
+serve: certificates, access log, proxy, internal ports, sampler, keys port, durable keys, diagnostics, machine, resources, DNS, Redis, added servers, traffic history, artifacts, history, agent
 register: registration`
 
 	endWorkPhases = `

@@ -142,3 +142,22 @@ func TestTheHintFitsTheMissingMetric(t *testing.T) {
 		c.expectHint("metric_missing", k.want)
 	}
 }
+
+func TestGroupAtMaxAdvisesNoMoreDuringAnOutageElsewhere(t *testing.T) {
+	c := scalesOnJobs(t)
+	row, _ := c.State().Groups.Get("web")
+	g := *row
+	g.MaxSize = 3
+	c.Must(fsm.PutGroup{Group: g})
+	e := fsm.Evaluation{Need: 4, Winner: "load", Clamps: []fsm.Clamp{{Limit: "maxSize", From: 4, To: 3}}}
+	e.Readings = []fsm.Reading{{Metric: "jobs", Value: 35, Total: 35}}
+	e.Findings = []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictWon, Size: 4}}
+
+	w := c.workload(1, allOfWeb(healthy)...)
+	c.evaluateFor(2*time.Minute, e)
+	contains(t, c.findingWith("group_at_max").Hint, "--max")
+
+	w.streams = allOfWeb(stream{perSecond: 4, errors: 1})
+	c.evaluateFor(time.Minute, e)
+	c.expectHint("group_at_max", "check what it calls")
+}

@@ -62,7 +62,7 @@ func (d *diagnosis) judge(t trouble) verdict {
 
 // failingPart returns the part at which nearly all errors arise. It also covers causes that have no finding yet, or none any more.
 func (d *diagnosis) failingPart(t trouble) verdict {
-	const otherwise = "; if requests go on failing, check the logs: paceline logs "
+	otherwise := "; if requests go on failing, check the logs: paceline logs " + t.Name
 	isMost := func(cause string) bool { return 2*t.errors.Causes[cause] > t.errors.failed() }
 
 	if shard, isKnown := d.shardOfOnlyFailingKey(t.group, t.errors.from); isKnown {
@@ -77,13 +77,13 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 			return verdict{place: client.PlaceNode, hint: "the requests fail at node " + n.name + ", which does not respond; check that node first"}
 		}
 		if d.wasRecentlyAway(n) {
-			return verdict{place: client.PlaceNode, hint: "the requests have failed at node " + n.name + ", which was away for a moment" + otherwise + t.Name}
+			return verdict{place: client.PlaceNode, hint: "the requests have failed at node " + n.name + ", which was away for a moment" + otherwise}
 		}
 	}
 
 	switch other, i := d.recoveredDependency(t.group, t.errors), d.worstInstance(t); {
 	case other != nil:
-		return verdict{place: client.PlaceDependency, hint: "group " + other.Name + ", on which it depends, has only just become healthy" + otherwise + t.Name}
+		return verdict{place: client.PlaceDependency, hint: "group " + other.Name + ", on which it depends, has only just become healthy" + otherwise}
 	case isMost(causeNoAnswer):
 		return verdict{place: client.PlaceDependency, hint: "`paceline durable turns " + t.Name + "` names the asked group, and says why its answers are missing"}
 	case isMost(causeNoTurn):
