@@ -98,6 +98,10 @@ func (d *diagnosis) redirectingHint(id identity, causes map[identity]identity) s
 		return ""
 	}
 
+	if causes[id] == d.partOfVerdict(id) { // the verdict's hint already leads there
+		return ""
+	}
+
 	for cause := causes[id]; cause != (identity{}); cause = causes[cause] {
 		switch kind := d.found[cause].kind; {
 		case kind == client.ProblemGroup && cause.name != id.name:

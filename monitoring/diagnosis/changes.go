@@ -149,11 +149,16 @@ func (d *diagnosis) rolloutBefore(t trouble) *fsm.Rollout {
 	return r
 }
 
-// slowDependency returns a dependency that became slower than usual early enough to explain a trouble, or nil.
+// slowDependency returns a dependency that became slower than usual early enough to explain a trouble, or nil. Of two
+// groups that depend on each other, only the one that was slow first explains the other.
 func (d *diagnosis) slowDependency(t trouble) *group {
-	others := d.dependenciesOf(t.group)
-	if k := slices.IndexFunc(others, func(g *group) bool { return g.slow.steps > 0 && g.slow.since.Sub(t.since) <= detectionLag }); k >= 0 {
-		return others[k]
+	for _, other := range d.dependenciesOf(t.group) {
+		if other.slow.steps == 0 || other.slow.since.Sub(t.since) > detectionLag {
+			continue
+		}
+		if other.slow.since.Before(t.since) || !slices.Contains(d.dependenciesOf(other), t.group) {
+			return other
+		}
 	}
 	return nil
 }

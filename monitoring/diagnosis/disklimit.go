@@ -77,3 +77,12 @@ func (d *diagnosis) otherFilesOn(n *node) (usage string, isCrowded bool) {
 	}
 	return "", disk.Limit < 1<<20
 }
+
+// keysOnDisk returns the bytes of a node's keys and the size of its disk, if both have been measured.
+func (d *diagnosis) keysOnDisk(n *node) (keys, disk int64, isKnown bool) {
+	usage, hasUsage := d.KeyDisks[n.name]
+	if machine := d.Reports[n.name].Machine; machine != nil {
+		disk = machine.Usage.DiskTotalBytes
+	}
+	return usage.Bytes, disk, hasUsage && disk > 0
+}

@@ -79,3 +79,24 @@ func TestFullStoreAdvisesDeletingOnlyIfKeysFillTheDisk(t *testing.T) {
 		c.expectHint("store_full", hint)
 	}
 }
+
+func TestFullStoreStatesOnlyWhatWasMeasured(t *testing.T) {
+	for name, tt := range map[string]struct {
+		keys map[string]diagnosis.KeyDisk
+		disk int64
+	}{
+		"the size of the disk is unknown": {keys: map[string]diagnosis.KeyDisk{"n2": {Bytes: 3 << 20}}},
+		"the size of the keys is unknown": {disk: 400 << 20},
+	} {
+		c := newCluster(t)
+		c.in.KeyDisks = tt.keys
+		report := c.in.Reports["n2"]
+		report.Machine = &diagnosis.Machine{Usage: client.MachineUsage{DiskTotalBytes: tt.disk}}
+		c.in.Reports["n2"] = report
+
+		c.setConditions("n2", fsm.ConditionStoreFull)
+		if p := c.findingWith("store_full"); strings.Contains(p.Message, "keys take") || !strings.HasPrefix(p.Hint, "free disk space") {
+			t.Errorf("%s: %q, with the hint %q", name, p.Message, p.Hint)
+		}
+	}
+}

@@ -288,8 +288,7 @@ func nodeCondition(d *diagnosis) {
 				hint = cmp.Or(d.damageAdvice(n), hint)
 			}
 			message := strings.Join(messages, "; ")
-			if machine := d.Reports[n.name].Machine; kind == fsm.ConditionStoreFull && machine != nil {
-				keys, disk := d.KeyDisks[n.name].Bytes, machine.Usage.DiskTotalBytes
+			if keys, disk, isKnown := d.keysOnDisk(n); kind == fsm.ConditionStoreFull && isKnown {
 				message += fmt.Sprintf("; keys take %d of the disk's %d MiB", keys>>20, disk>>20)
 				if 10*keys >= disk { // deleting fewer would not help
 					hint = "delete keys or keyspaces, or " + hint

@@ -22,7 +22,14 @@ type Usual struct {
 
 // isExceededBy reports whether far more requests fail than usual.
 func (u Usual) isExceededBy(f Flow) bool {
-	return f.fails(max(groupShare, float64(4*u.Errors/u.Requests)))
+	return f.fails(max(groupShare, float64(4*u.errorShare())))
+}
+
+func (u Usual) errorShare() float32 {
+	if u.Requests == 0 {
+		return 0
+	}
+	return u.Errors / u.Requests
 }
 
 // Past learns what is usual at one node, for each group and stage.
@@ -104,7 +111,9 @@ func (r *pastRow) endBatch(release fsm.Release, instances int, now int64) {
 	r.FrozenAt, r.steps = 0, min(r.steps+counted, pastSteps)
 	weight := float32(counted) / float32(r.steps)
 	r.Times = r.Times.Plus(r.Times, -weight).Plus(mean, weight)
-	r.Errors += weight * (float32(f.failed())/float32(steps) - r.Errors)
+
+	errorShare := r.errorShare()
+	errorShare += weight * (float32(f.failed())/float32(max(f.Requests, 1)) - errorShare)
 
 	requests := float32(f.Requests) / float32(steps)
 	if requests > r.Requests { // a load that was served well explains no later trouble
@@ -112,6 +121,7 @@ func (r *pastRow) endBatch(release fsm.Release, instances int, now int64) {
 	}
 	r.Requests += weight * (requests - r.Requests)
 	r.Instances += weight * (float32(instances) - r.Instances)
+	r.Errors = errorShare * r.Requests
 }
 
 // usualOf adds up the nodes' pasts of a group or a stage. It is zero if no node has one.

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -88,11 +89,14 @@ func (d *diagnosis) exhausted(i *fsm.Instance) string {
 // exhaustedByAll returns the resource other than memory that all of a group's healthy instances have nearly used up, or "".
 func (d *diagnosis) exhaustedByAll(g *group) (resource string) {
 	for _, i := range g.instances {
-		if i.Serves() {
-			resource = d.exhausted(i)
-			if resource == "" || resource == client.ResourceMemory {
-				return ""
-			}
+		if !i.Serves() {
+			continue
+		}
+
+		own := d.exhausted(i)
+		resource = cmp.Or(resource, own)
+		if own == "" || own != resource || own == client.ResourceMemory {
+			return ""
 		}
 	}
 	return resource

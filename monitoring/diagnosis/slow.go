@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// Slowness is only a warning, and no cause of a problem: nothing is rolled back, replaced or kept because of it.
+// Slowness is only a warning: nothing is rolled back, replaced or kept because of it.
 const (
 	requestsSlow = "requests_slow"
 	nodeSlow     = "node_slow"
