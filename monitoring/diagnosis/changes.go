@@ -14,45 +14,63 @@ import (
 	"github.com/pacelinehq/paceline/monitoring/diagnosis/shortfall"
 )
 
-// wholeGroup returns what has changed for all instances. If nothing has, the cause is outside.
+// wholeGroup returns the verdict on a trouble that no part of its group explains.
 func (d *diagnosis) wholeGroup(t trouble) verdict {
-	usual, overload, why := d.wholePastOf(t), d.overloadOf(t.group), "paceline group why "+t.Name
-	asked, served := d.growthOfLoad(t, usual)
-	isRefusing, mayGrow, hasHelped := t.isRefusing(), overload.Failures == 0, overload.State == fsm.OverloadHelped
-	isFull := hasHelped || d.table.groups[t.Name].sumSince(d.Now.Add(-reportMaxAge)).Waiting > 0
+	usual := d.wholePastOf(t.group)
+	return cmp.Or(d.recentChange(t, usual), d.scarceResource(t), d.remainingCause(t, usual))
+}
 
+// recentChange returns what has changed for all instances: a dependency, the load or the version.
+func (d *diagnosis) recentChange(t trouble, usual Usual) verdict {
 	deploy, other := d.rolloutBefore(t), d.slowDependency(t)
-	short, exhausted := d.faultOfAllNodes(t.group, cpuPressure, memoryPressure), d.exhaustedByAll(t.group)
-	outside := verdict{place: client.PlaceOutside, hint: "look for a slow dependency, such as a database, or for a client with expensive requests; details: " + why}
-	if isRefusing {
-		outside.hint = "check what it calls, such as a database, a resolver or a provider, and its new log lines: " + why
-	}
+	_, served := d.growthOfLoad(t.group, t.since, usual)
+	isFull := d.hasGrowthHelped(t.group) || d.table.groups[t.Name].sumSince(d.Now.Add(-reportMaxAge)).Waiting > 0
 
 	switch {
-	case other != nil && deploy == nil && (!isRefusing || t.slow.steps > 0):
+	case other != nil && deploy == nil && (!t.isRefusing() || t.slow.steps > 0):
 		return verdict{place: client.PlaceDependency, cause: "group " + other.Name + ", on which it depends, is slow too",
-			hint: "first see: paceline group why " + other.Name, follows: identity{requestsSlow, other.Name}}
-	case served > 0 && isFull && mayGrow && !isRefusing:
+			hint: "first see: " + whyCommand(other), follows: identity{requestsSlow, other.Name}}
+	case served > 0 && isFull && d.mayGrowthHelp(t):
 		return d.needsCapacity(t, client.PlaceLoad, fmt.Sprintf("its load is %.1f times the usual one", served))
-	case usual.Requests == 0 && t.hasQueue && mayGrow:
+	case usual.Requests == 0 && t.hasQueue && d.mayGrowthHelp(t): // without a past, a queue counts as an overload
 		return d.needsCapacity(t, "", "")
 	case deploy != nil:
 		return verdict{place: client.PlaceDeploy, cause: "this began with the deploy of " + deploy.To.String(),
 			hint: "if that is the cause, roll it back: paceline group rollback " + t.Name}
-	case short != (identity{}) && !isRefusing:
+	}
+	return verdict{}
+}
+
+// scarceResource returns the resource that all of a group's nodes, or all of its instances, have nearly used up.
+func (d *diagnosis) scarceResource(t trouble) verdict {
+	switch short, exhausted := d.faultOfAllNodes(t.group, cpuPressure, memoryPressure), d.exhaustedByAll(t.group); {
+	case short != (identity{}) && !t.isRefusing():
 		return verdict{place: client.PlaceNode, cause: "all its nodes are short of CPU or memory", hint: strings.ReplaceAll(pressures[short.code].hint, "NODE", short.name), follows: short}
-	case exhausted == client.ResourceCPU && mayGrow && !isRefusing:
+	case exhausted == client.ResourceCPU && d.mayGrowthHelp(t):
 		return d.needsCapacity(t, client.PlaceProgram, "its instances use nearly all their CPU")
 	case exhausted != "":
-		return verdict{place: client.PlaceProgram, cause: "its instances use nearly all their " + exhausted, hint: "look for a leak, and for new log lines: " + why}
-	case asked > 0 && mayGrow:
+		return verdict{place: client.PlaceProgram, cause: "its instances use nearly all their " + exhausted, hint: "look for a leak, and for new log lines: " + whyCommand(t.group)}
+	}
+	return verdict{}
+}
+
+// remainingCause places the cause outside the group, unless more requests may explain it, or the evidence is too thin.
+func (d *diagnosis) remainingCause(t trouble, usual Usual) verdict {
+	why := whyCommand(t.group)
+	outside := verdict{place: client.PlaceOutside, hint: "look for a slow dependency, such as a database, or for a client with expensive requests; details: " + why}
+	if t.isRefusing() {
+		outside.hint = "check what it calls, such as a database, a resolver or a provider, and its new log lines: " + why
+	}
+
+	switch asked, _ := d.growthOfLoad(t.group, t.since, usual); {
+	case d.hasGrowthFailed(t.group):
+		outside.cause = "a trial with more instances failed, so the cause is probably outside the group"
+	case asked > 0:
 		return verdict{cause: fmt.Sprintf("its load is %.1f times the usual one", asked),
 			hint: "either it is too small, or clients repeat requests that a dependency holds up or fails; check that first: " + why}
-	case !mayGrow:
-		outside.cause = "a trial with more instances failed, so the cause is probably outside the group"
 	case usual.Requests == 0 || !d.areMostAffected(t, usual):
 		return verdict{}
-	case hasHelped:
+	case d.hasGrowthHelped(t.group):
 		outside.cause, outside.helps = "no deploy or added load explains it, so the cause is probably outside the group, but more instances have helped", true
 	case t.healthy == 1:
 		outside.cause = "no deploy or added load explains it, so the cause is in its only instance, or outside the group"
@@ -62,18 +80,31 @@ func (d *diagnosis) wholeGroup(t trouble) verdict {
 	return outside
 }
 
+// mayGrowthHelp reports whether neither an undone trial nor the instances' own error responses speak against more instances.
+func (d *diagnosis) mayGrowthHelp(t trouble) bool {
+	return !d.hasGrowthFailed(t.group) && !t.isRefusing()
+}
+
+func (d *diagnosis) hasGrowthFailed(g *group) bool { return d.overloadOf(g).Failures > 0 }
+
+func (d *diagnosis) hasGrowthHelped(g *group) bool {
+	return d.overloadOf(g).State == fsm.OverloadHelped
+}
+
+func whyCommand(g *group) string { return "paceline group why " + g.Name }
+
 // wholePastOf returns a group's past, or zero if much of its traffic enters through nodes that have none, such as restarted ones.
-func (d *diagnosis) wholePastOf(t trouble) Usual {
+func (d *diagnosis) wholePastOf(g *group) Usual {
 	var unknown uint64
 	for _, n := range d.nodes {
-		if _, hasPast := d.Reports[n.name].Usual[t.Name]; !hasPast {
-			unknown += d.trafficThrough(n, t.group).sumSince(time.Time{}).Requests
+		if _, hasPast := d.Reports[n.name].Usual[g.Name]; !hasPast {
+			unknown += d.trafficThrough(n, g).sumSince(time.Time{}).Requests
 		}
 	}
-	if float64(unknown) > partShare*float64(d.table.groups[t.Name].sumSince(time.Time{}).Requests) {
+	if float64(unknown) > partShare*float64(d.table.groups[g.Name].sumSince(time.Time{}).Requests) {
 		return Usual{}
 	}
-	return d.usualOf(t.Name)
+	return d.usualOf(g.Name)
 }
 
 // needsCapacity returns a verdict that advises more instances, unless the group leaves some of its own idle.
@@ -91,14 +122,14 @@ func (d *diagnosis) needsCapacity(t trouble, place, cause string) verdict {
 		}
 	}
 
-	hint := cmp.Or(shortfall.GrowthRemedy(d.State, t.Group, d.Now), "add instances, or see what limits the size: paceline group why "+t.Name)
+	hint := cmp.Or(shortfall.GrowthRemedy(d.State, t.Group, d.Now), "add instances, or see what limits the size: "+whyCommand(t.group))
 	return verdict{place: place, cause: cause, hint: hint, helps: true}
 }
 
 // growthOfLoad returns how many times its usual requests, and its usual successes, a group has lately had. Lost instances count as
 // more load. Each is 0 unless it is clearly more.
-func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64) {
-	traffic, from := d.table.groups[t.Name], latest(t.since, d.Now.Add(-recentWindow))
+func (d *diagnosis) growthOfLoad(g *group, since time.Time, usual Usual) (asked, served float64) {
+	traffic, from := d.table.groups[g.Name], latest(since, d.Now.Add(-recentWindow))
 	if len(traffic) == 0 || usual.Instances == 0 {
 		return 0, 0
 	}
@@ -108,7 +139,7 @@ func (d *diagnosis) growthOfLoad(t trouble, usual Usual) (asked, served float64)
 		margin = fullLoad
 	}
 	steps := math.Ceil(time.Unix(traffic.newestFirst()[0], 0).Sub(from).Seconds() / Step.Seconds())
-	size := min(float64(max(t.healthy, 1)), float64(usual.Instances)) // growth for an overload must not hide its load
+	size := min(float64(max(g.healthy, 1)), float64(usual.Instances)) // growth for an overload must not hide its load
 	growth := func(count, perStep float32) float64 {
 		expected := float64(perStep/usual.Instances) * size * max(steps, 1)
 		if float64(count) <= margin*expected+2*math.Sqrt(expected) {

@@ -150,8 +150,8 @@ func (d *diagnosis) arePeersAsUsual(g *group) bool {
 		}
 	}
 
-	usual := d.wholePastOf(trouble{group: g})
-	asked, _ := d.growthOfLoad(trouble{group: g}, usual)
+	usual := d.wholePastOf(g)
+	asked, _ := d.growthOfLoad(g, time.Time{}, usual)
 	isAsFast := peers.Times.Count >= minTimed && peers.Times.Typical() < 2*usual.Times.Typical()
 	return isAsFast && asked < moreLoad && !usual.isExceededBy(peers)
 }

@@ -20,7 +20,7 @@ func requestsAreSlow(d *diagnosis) {
 		lacksPast := successes(d.trafficOf(g).sumSince(time.Time{})) >= minTimed && d.usualOf(g.Name).Requests == 0
 		switch {
 		case g.slow.steps > 0:
-			d.reportTrouble(trouble{group: g, since: g.slow.since}, "see whether its instances are still slow: paceline group why "+g.Name, "group %s responds slowly: its requests %s", g.Name, g.slow)
+			d.reportTrouble(trouble{group: g, since: g.slow.since}, "see whether its instances are still slow: "+whyCommand(g), "group %s responds slowly: its requests %s", g.Name, g.slow)
 		case len(g.slowOnes) > 0:
 			d.reportTrouble(trouble{group: g, since: g.slowOnes[0].run.since}, "", "group %s has %s", g.Name, format.Count(len(g.slowOnes), "slow instance"))
 		case lacksPast || slices.ContainsFunc(g.instances, isAvoided): // an avoided instance may have too few responses to be judged

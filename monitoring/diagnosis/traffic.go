@@ -292,7 +292,7 @@ func requestsWaiting(d *diagnosis) {
 			if d.judge(t).helps {
 				state = "is overloaded"
 			}
-			d.reportTrouble(t, "see where they wait: paceline group why "+g.Name, "group %s %s: %d requests are waiting for %s", g.Name, state, queues[0], format.Count(g.healthy, "healthy instance"))
+			d.reportTrouble(t, "see where they wait: "+whyCommand(g), "group %s %s: %d requests are waiting for %s", g.Name, state, queues[0], format.Count(g.healthy, "healthy instance"))
 		}
 	}
 }
