@@ -33,9 +33,7 @@ func portsAtLimit(d *diagnosis) {
 				continue
 			}
 			limits = append(limits, fmt.Sprintf("its %s port has reached its limit of %d", p.Name, p.Limit))
-			if since.IsZero() || p.Since.Before(since) {
-				since = p.Since
-			}
+			since = earliest(since, p.Since)
 		}
 
 		switch reason := strings.Join(limits, ", and "); {

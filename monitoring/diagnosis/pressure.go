@@ -114,9 +114,8 @@ func (m Machine) In(convert func(time.Time) time.Time) *Machine {
 // nodePressure reports the pressures whose code is the rule's.
 func nodePressure(d *diagnosis) {
 	p := pressures[d.rule.Code]
-	for _, n := range d.nodes {
-		r, has := d.recentReport(n.name)
-		if !has || r.Machine == nil {
+	for n, r := range d.reportingNodes {
+		if r.Machine == nil {
 			d.markUnknown(n.name)
 			continue
 		}

@@ -63,9 +63,7 @@ func (w *Work) Add(more Work) {
 	w.IsStalled = w.IsStalled || more.IsStalled
 	w.Keys, w.Examples = slices.Concat(w.Keys, more.Keys), slices.Concat(w.Examples, more.Examples)
 	w.Late, w.Delay = max(w.Late, more.Late), max(w.Delay, more.Delay)
-	if w.Since.IsZero() || (!more.Since.IsZero() && more.Since.Before(w.Since)) {
-		w.Since = more.Since
-	}
+	w.Since = earliest(w.Since, more.Since)
 }
 
 // ScheduledWork has a node's troubled [Work] by kind and group, under the JSON names that every release reads.
