@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/witness"
 	"github.com/pacelinehq/paceline/monitoring/diagnosis"
+	"github.com/pacelinehq/paceline/monitoring/nodereport"
 )
 
 const ms = time.Millisecond
@@ -241,6 +242,9 @@ func TestHealthyGroupsAreNotSlow(t *testing.T) {
 		"a heavy tenant with most requests": func(w *workload) {
 			w.streams = append(w.streams, allOfWeb(stream{perSecond: 30, takes: 2 * time.Second})...)
 		},
+		"a heavy tenant with half of the requests at night": func(w *workload) {
+			w.streams = append(allOfWeb(stream{perSecond: 1.5, takes: 20 * ms}), allOfWeb(stream{perSecond: 1.5, takes: 5 * time.Second})...)
+		},
 		"a heavy tenant at one instance": func(w *workload) {
 			w.streams = append(w.streams, stream{instance: "web-1", perSecond: 4, takes: 5 * time.Second})
 		},
@@ -266,6 +270,18 @@ func TestHealthyGroupsAreNotSlow(t *testing.T) {
 				w.t.Errorf("it has %v", codes)
 			}
 			w.streams[3].takes = 20 * ms
+		},
+		"all instances warm up": func(w *workload) {
+			for k, node := range w.entries {
+				w.fail(w.streams[k].instance, "exit status 1")
+				w.streams[k] = stream{instance: w.launch(node), perSecond: 4, takes: 2 * time.Second}
+			}
+			if codes := w.run(55 * time.Second); codes["requests_slow"] {
+				w.t.Errorf("it has %v", codes)
+			}
+			for k := range w.streams {
+				w.streams[k].takes = 20 * ms
+			}
 		},
 		"one zone is far away": func(w *workload) {
 			w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Zone: "far", Drivers: []string{"process"}, API: "127.0.0.1:7700", Resources: fsm.Resources{CPU: 64, MemoryMiB: 1 << 20}}})
@@ -298,6 +314,32 @@ func TestSlowNodeExplainsItsGroups(t *testing.T) {
 	contains(t, found[0].Message, "groups app, web take far longer than their peers; instance db-2 of group db started there just before")
 	if v := w.verdict("web"); found[2].Cause.Code != "node_slow" || v.Place != client.PlaceNode || !slices.Equal(v.Instances, []string{"web-3"}) {
 		t.Errorf("the cause is %+v, and the verdict %+v", found[2].Cause, v)
+	}
+}
+
+func TestNodeIsNotSlowForTheLoadOfItsInstances(t *testing.T) {
+	w := newShop(t).workload(1, each(healthy, "web-1", "web-2", "web-3", "app-1", "app-2", "app-3")...)
+	w.run(time.Minute)
+	for _, k := range []int{2, 5} {
+		w.streams[k].perSecond, w.streams[k].takes = 16, 800*ms
+	}
+
+	w.run(time.Minute)
+	w.expect("requests_slow app", "requests_slow web")
+}
+
+func TestSlownessAndLimitsAreNoProblemsOfVersions(t *testing.T) {
+	w := newShop(t).workload(1, each(healthy, "web-1", "web-2", "web-3", "app-1", "app-2", "app-3")...)
+	w.run(time.Minute)
+	w.streams[2].takes, w.streams[5].takes = 800*ms, 800*ms
+	w.uses = func(id string, _ int) []client.ResourceUse {
+		return use(id, client.ResourceDescriptors, map[string]int{"web-3": 900}[id])
+	}
+
+	w.run(time.Minute)
+	w.expect("node_slow n3", "requests_slow app", "requests_slow web", "instance_limit_near web")
+	if problems := nodereport.ProblemsOfVersions(w.diagnose()); len(problems) > 0 {
+		t.Errorf("a watch would act on %+v", problems)
 	}
 }
 
@@ -392,6 +434,7 @@ func TestLimits(t *testing.T) {
 		"descriptors are used": {func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceDescriptors, 900) }, diagnosis.Step},
 		"a full, level heap":   {uses: memory(level(950), level(300))},
 		"garbage":              {uses: memory(func(step int) int { return 600 + 100*(step%4) }, level(300))},
+		"ever more garbage":    {uses: memory(func(step int) int { return 600 + 5*step*(step%3/2) }, level(300))},
 		"all heaps warm up":    {uses: memory(warmUp, warmUp)},
 	} {
 		t.Run(name, func(t *testing.T) {
