@@ -88,6 +88,7 @@ func (c *consensus) start(a *applier) error {
 				c.moved.Fire()
 				name, _ := c.leader()
 				c.log.Info("the leader is "+cmp.Or(name, "unknown"), "term", r.CurrentTerm())
+				c.wg.Go(func() { c.concede(c.ctx) })
 			case <-c.ctx.Done():
 				return
 			}

@@ -353,6 +353,19 @@ func (c *Cluster) GrantsVote(ctx context.Context, candidate string, term, last u
 	return err == nil && r.Response.(*raft.RequestVoteResponse).Granted
 }
 
+// LoseElectionTo makes the node a candidate, and gives it one heartbeat of another node in the same term.
+func (c *Cluster) LoseElectionTo(ctx context.Context, winner string) error {
+	trans := c.consensus.trans
+	if err := trans.campaign(ctx); err != nil {
+		return err
+	}
+	if _, err := trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(winner)}); err != nil { // waits for the new term
+		return err
+	}
+	_, err := trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(winner), Term: c.consensus.status().term})
+	return err
+}
+
 // InstallSnapshot gives the node a state as Raft does with a leader's snapshot.
 func (c *Cluster) InstallSnapshot(s *fsm.State) error {
 	var b bytes.Buffer
