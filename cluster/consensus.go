@@ -277,6 +277,7 @@ func (c *consensus) stall(stalled bool) {
 // transfer needs its main loop, which waits for the disk.
 func (c *consensus) tellToCampaign(name string) error {
 	c.yieldTerm()
+	c.trans.CloseStreams() // the stall has cut the idle ones, and the transport would not notice
 	req := &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)}
 	return c.trans.NetworkTransport.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
 }

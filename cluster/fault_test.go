@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -102,6 +103,23 @@ func testStalledDiskOfTheLeader(t *testing.T) {
 		return nil
 	})
 	w.end(t, f.leader())
+}
+
+// The followers' own timers outlast the test, so only the stalled leader's order can start the election.
+func TestStalledLeaderHandsOver(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f := running(t, 3, mayFail, func(c *cluster.Config) {
+			c.Timing.Heartbeat, c.Timing.Election, c.Timing.Patience = 2*patience, 2*patience, 2*patience
+		})
+		leader, followers := f.leader(), f.followers()
+		synctest.Sleep(patience) // heartbeats leave idle streams
+		f.stall(leader)
+
+		mustPut(t, followers[0].Cluster, "written")
+		if name, _, _ := followers[0].Leader(); name == leader.name {
+			t.Errorf("%s still leads", name)
+		}
+	})
 }
 
 func TestStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
