@@ -12,7 +12,6 @@ import (
 // TestCloseCluster closes an open cluster as docs/security.md says: one restart of each node,
 // under load. Until the last one there is a way back.
 func TestCloseCluster(t *testing.T) {
-	t.Parallel()
 	inCI(t)
 	f := running(t, 3, "--insecure")
 	group(t, f, "web", 3, 3, sample())

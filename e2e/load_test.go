@@ -61,9 +61,11 @@ type load struct {
 // counts is what clients saw.
 type counts struct{ acked, errors, hung, moved, unknown, staleReads int }
 
-// begin starts the load on every node.
+// begin starts the load on every node. Its test must not be parallel. The load keeps the nodes busy on most of two cores,
+// and they go before all instances of the machine: beside other tests, an instance would get no CPU time to start.
 func begin(t testing.TB, f *fleet) *load {
 	t.Helper()
+	t.Setenv("E2E_LOAD", "1") // panics in a parallel test
 	l := &load{f: f, t: t, hist: newHistory(), struck: map[*node]bool{}, lost: map[*node]context.Context{}, strike: map[*node]context.CancelFunc{}}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.nodes = slices.Clone(f.nodes)

@@ -55,7 +55,6 @@ func (f *fleet) members() {
 // TestReplaceNode adds a node to a running cluster, moves the work off an old
 // one, and has that one leave; under load.
 func TestReplaceNode(t *testing.T) {
-	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	group(t, f, "web", 6, 9, sample())
@@ -234,7 +233,6 @@ func TestRecover(t *testing.T) {
 // TestRestartKeepsInstances restarts the nodes one by one with the same binary,
 // while instances and clients go on. TestRollingUpgrade does it with two versions.
 func TestRestartKeepsInstances(t *testing.T) {
-	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	group(t, f, "web", 6, 9, sample())

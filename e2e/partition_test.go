@@ -14,7 +14,6 @@ import (
 // TestPartitions cuts the network in every way that takes a leader away, or
 // seems to, while clients of the connected majority go on.
 func TestPartitions(t *testing.T) {
-	t.Parallel()
 	inCI(t)
 	f, w := cutFleet(t, 3)
 	l := begin(t, f)

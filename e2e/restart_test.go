@@ -122,7 +122,6 @@ func TestStartAlone(t *testing.T) {
 // TestRestartsTellTheTruth restarts nodes under load, and asks each from its
 // first moment until it is ready.
 func TestRestartsTellTheTruth(t *testing.T) {
-	t.Parallel()
 	full(t)
 	f := withDNS(t)
 	l := begin(t, f)
