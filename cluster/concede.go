@@ -12,16 +12,21 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// concede makes a candidate that knows a leader a follower. It repeats that leader's heartbeat, as a network may, until
-// Raft obeys it or the term ends. It returns at once on any other node.
+// concede makes a candidate that names a leader a follower, by repeating that leader's heartbeat until Raft obeys it.
+// It returns at once on any other node.
+//
+// Raft keeps the name when the candidate goes on to the next term, so the heartbeat may be of a term that its sender
+// has never led. It has neither entries nor a commit index, so that costs one election at most.
 func (c *consensus) concede(ctx context.Context) {
 	r := c.raft.Load()
-	term := r.CurrentTerm()
-	_, winner := r.LeaderWithID()
-	hasLost := func() bool { return r.State() == raft.Candidate && r.CurrentTerm() == term }
+	for ctx.Err() == nil {
+		_, winner := r.LeaderWithID()
+		if winner == "" || r.State() != raft.Candidate {
+			return
+		}
 
-	for winner != "" && hasLost() {
-		if _, err := c.trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(string(winner)), Term: term}); err != nil {
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: header(string(winner)), Term: r.CurrentTerm()}
+		if _, err := c.trans.inject(ctx, heartbeat); err != nil {
 			return // the node is stopping or has withdrawn
 		}
 		async.Sleep(ctx, c.cfg.Timing.Heartbeat/4)

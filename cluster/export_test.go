@@ -359,7 +359,7 @@ func (c *Cluster) LoseElectionTo(ctx context.Context, winner string) error {
 	if err := trans.campaign(ctx); err != nil {
 		return err
 	}
-	if _, err := trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(winner)}); err != nil { // waits for the new term
+	if _, err := trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(winner)}); err != nil { // waits until Raft has begun the election
 		return err
 	}
 	_, err := trans.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: header(winner), Term: c.consensus.status().term})

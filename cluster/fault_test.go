@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,7 @@ type faultyStorage struct {
 	cluster.Storage
 	gate   atomic.Pointer[chan struct{}]
 	broken atomic.Bool
+	full   atomic.Bool
 }
 
 func (s *faultyStorage) Open() (cluster.Stores, error) {
@@ -65,6 +67,9 @@ type faultyLog struct {
 func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 	if gate := l.s.gate.Load(); gate != nil {
 		<-*gate
+	}
+	if l.s.full.Load() {
+		return syscall.ENOSPC
 	}
 	if l.s.broken.Load() {
 		return errors.New("an entry is missing")

@@ -98,7 +98,8 @@ func (f *follower) run(ctx context.Context) {
 			}
 			// The entry may still be on its way to the disk: Raft handles
 			// messages in order, so it has the entry when it reads this one.
-			if arrived >= n.index && s.commit < n.index {
+			// Raft takes an announcement's sender for its leader, even if it then finds the entry missing.
+			if leader, _ := f.raft.leader(); leader == n.leader && arrived >= n.index && s.commit < n.index {
 				f.raft.announce(ctx, n)
 			}
 			select {
