@@ -375,7 +375,14 @@ func (f *Fake) refusals() (int64, bool)          { return 0, false }
 func (f *Fake) campaign(context.Context)         { f.Order("campaign") }
 func (f *Fake) resign(context.Context)           { f.Order("resign") }
 func (f *Fake) shortenLog(index uint64)          { f.Order("shorten to %d", index) }
-func (f *Fake) tellToCampaign(name string) error { f.Order("tell %s", name); return nil }
+func (f *Fake) tellToCampaign(name string) error {
+	f.Order("tell %s", name)
+	if answer := f.now().Transfer; answer != nil {
+		return answer()
+	}
+	return nil
+}
+
 func (f *Fake) transfer(context.Context, string) error {
 	f.Order("transfer")
 	f.state.yielded.Store(f.now().Term)

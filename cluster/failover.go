@@ -199,7 +199,13 @@ func (f *failover) handOver(ctx context.Context, stuck time.Duration) {
 	f.log.Error("the disk has stalled; transferring leadership", "stalled", stuck)
 	f.met.handovers.Inc()
 	f.raft.stall(true)
+	began := time.Now()
 	for _, name := range f.byProgress(ctx) {
+		// An order that has timed out may still arrive, and the followers' own timers have run out by then.
+		if f.raft.stuckFor() == 0 || time.Since(began) >= f.cfg.Timing.PeerTimeout {
+			return
+		}
+
 		err := f.raft.tellToCampaign(name)
 		if err == nil {
 			f.findLeader(ctx)

@@ -104,6 +104,35 @@ func TestStuckLeaderTellsTheBestFollower(t *testing.T) {
 	})
 }
 
+func TestStuckLeaderTellsTheNextFollowerOnlyAfterAPromptRefusal(t *testing.T) {
+	for name, tt := range map[string]struct {
+		takes    time.Duration
+		recovers bool
+		want     string
+	}{
+		"a refusal":           {want: "stall true, tell n3, tell n2"},
+		"a timeout":           {takes: cluster.LAN().PeerTimeout, want: "stall true, tell n3"},
+		"the disk comes back": {recovers: true, want: "stall true, tell n3, stall false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+				fail := func() error {
+					<-time.After(tt.takes)
+					if tt.recovers {
+						f.Change(func(w *world) { w.Stuck = 0 })
+					}
+					return errors.New("it has failed")
+				}
+
+				f.RunFailover()
+				f.Set(func(w *world) { w.Stuck, w.Others["n3"].Last, w.Transfer = time.Second, 11, fail })
+				f.Set(leads)
+				wantOrders(t, f, name, 3*time.Second, tt.want)
+			})
+		})
+	}
+}
+
 // The watchdog of a healthy disk sleeps long, but not beyond the moment at which a write could pass the limit.
 func TestAWriteThatNearsTheLimitIsWatchedClosely(t *testing.T) {
 	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 50 * time.Millisecond {
