@@ -139,8 +139,8 @@ func leadersDiskIsSlow(t *testing.T) {
 
 	slow := about(victim.name, "disk_slow", "disk_stalled")
 	// If the victim stands for election, it applies nothing while it syncs its vote. Status reports that before it has
-	// enough probes to call the disk slow.
-	s.hasCauses(slow, about(victim.name, "log_not_applied"))
+	// enough probes to call the disk slow. So it does if the keyspace's writes wait for that disk.
+	s.hasCauses(slow, about(victim.name, "log_not_applied", "replica_slow"))
 	heal := victim.slowSyncs(1500 * time.Millisecond)
 	s.names(slow, others...)
 	mustPut(t, s.client(others...), "written", "during the fault")

@@ -63,6 +63,37 @@ func TestTooFewHealthyVotersBlockChanges(t *testing.T) {
 	c.expectHint("quorum_at_risk", "repair the voters that cannot append to the log (n3)")
 }
 
+// Gossip still finds n3 alive, as it does for over 10 s between zones.
+func TestLaggingVoterThatIsSilentIsUnreachable(t *testing.T) {
+	const long = 6 * time.Second
+	for name, tt := range map[string]struct {
+		problem           string
+		unheard, reported time.Duration
+		want              []string
+	}{
+		"it is silent":            {"lags", long, long, []string{"quorum_at_risk", "node_unreachable n3", "group_degraded web"}},
+		"it responds to Raft":     {"lags", 0, long, []string{"quorum_at_risk"}},
+		"it has sent its report":  {"lags", long, 0, []string{"quorum_at_risk"}},
+		"it has all that is sent": {"", long, long, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t)
+			member, report := &c.in.Cluster.Members[2], c.in.Reports["n3"]
+			member.Problem, member.LastContactMs = tt.problem, tt.unheard.Milliseconds()
+			report.At = c.in.Now.Add(-tt.reported)
+			c.in.Reports["n3"] = report
+			if tt.problem != "" {
+				c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
+			}
+
+			c.expect(tt.want...)
+			if len(tt.want) > 1 {
+				c.expectHint("quorum_at_risk", "bring the missing voters back, or add")
+			}
+		})
+	}
+}
+
 func TestHintsForAFullDisk(t *testing.T) {
 	c := newCluster(t)
 	c.setConditions("n3", fsm.ConditionDiskFull)

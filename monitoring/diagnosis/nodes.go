@@ -81,10 +81,13 @@ func (d *diagnosis) collectNodes() {
 	for _, m := range d.Cluster.Members {
 		n := cmp.Or(d.nodeNamed[m.Name], &node{name: m.Name, state: client.NodeJoining})
 		n.isVoter = m.Role == "voter"
-		n.isSick = m.Problem != "" && m.Status == "alive"
 		d.nodeNamed[m.Name] = n
 
+		// Between zones, gossip needs over 10 s. A voter lags sooner, and must not pass for one with a bad disk meanwhile.
 		since, isUnreachable := Unreachable(m, d.Now)
+		hasMissedRound := d.Reports != nil && d.Now.Sub(latest(since, d.Reports[m.Name].At)) > Step
+		isUnreachable = isUnreachable || (m.Problem != "" && hasMissedRound)
+		n.isSick = m.Problem != "" && m.Status == "alive" && !isUnreachable
 		if isUnreachable && !n.isDown() {
 			n.state, n.since = client.NodeUnreachable, since
 		}

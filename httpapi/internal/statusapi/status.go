@@ -147,8 +147,8 @@ func (v *overview) addNodes() {
 			n.State, n.Since = client.NodeUnreachable, since
 		}
 	}
-	for _, w := range v.diagnosis.Warnings {
-		if w.Code == "node_not_member" { // such as a node that was lost before a recovery
+	for _, w := range slices.Concat(v.diagnosis.Problems, v.diagnosis.Warnings) {
+		if w.Code == "node_unreachable" || w.Code == "node_not_member" { // the latter as for a node that was lost before a recovery
 			v.nodes[w.Name].State, v.nodes[w.Name].Since = client.NodeUnreachable, w.Since
 		}
 	}
