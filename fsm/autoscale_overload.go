@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // CurrentRules is the version of the autoscaler's rules that came with [LevelOperations]; see [Evaluation.Rules].
 // Programs may depend on its value, so it stays although later levels have newer versions.
@@ -90,6 +93,14 @@ type LearnedCapacity struct {
 // UndoesTrial reports whether this is the evaluation that has found a trial useless.
 func (e *Evaluation) UndoesTrial() bool {
 	return e.Overload.State == OverloadUndone && e.Overload.TrialAt == e.At.Unix()
+}
+
+// RecentOverload returns the overload if it was last found within a given time, or within three intervals; otherwise zero.
+func (e *Evaluation) RecentOverload(now time.Time, within time.Duration) Overload {
+	if now.Sub(time.Unix(e.Overload.LastAt, 0)) > max(within, 3*e.Interval.Std()) {
+		return Overload{}
+	}
+	return e.Overload
 }
 
 // withRequests adds the requests to the loads after an evaluation, if a learned capacity needs them and no policy tracks them.

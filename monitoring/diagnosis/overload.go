@@ -7,16 +7,16 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// overloadMaxAge is how long after its last overloaded evaluation a group still counts as overloaded.
+// overloadMaxAge is the least time for which a group counts as overloaded after an evaluation has found that.
 const overloadMaxAge = 30 * time.Second
 
 // overloadOf returns the autoscaler's record of a group's overload, with the outcome of its trials; zero unless it lasts.
 func (d *diagnosis) overloadOf(g *group) fsm.Overload {
 	m, ok := d.State.Memories.Get(g.Name)
-	if !ok || g.Deleting || d.Now.Sub(time.Unix(m.Last.Overload.LastAt, 0)) > overloadMaxAge {
+	if !ok || g.Deleting {
 		return fsm.Overload{}
 	}
-	return m.Last.Overload
+	return m.Last.RecentOverload(d.Now, overloadMaxAge)
 }
 
 func trialUndone(d *diagnosis) {

@@ -79,10 +79,7 @@ func (f Facts) needsAllInstances() bool {
 // IsOverloaded reports whether the autoscaler has lately found a group overloaded.
 func IsOverloaded(s *fsm.State, group string, now time.Time) bool {
 	m, exists := s.Memories.Get(group)
-	if !exists || m.Last.Overload.State == "" {
-		return false
-	}
-	return now.Sub(time.Unix(m.Last.Overload.LastAt, 0)) <= max(overloadCountsFor, 3*m.Last.Interval.Std())
+	return exists && m.Last.RecentOverload(now, overloadCountsFor).State != ""
 }
 
 // Nodes returns until when nodes have avoided instances of two groups, by name, for at most a third of the ready nodes.
