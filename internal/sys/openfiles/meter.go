@@ -4,8 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // pausePerEntry is how long a [Meter] rests for each descriptor that it had to list. Listing one takes about a microsecond.
@@ -31,11 +32,16 @@ func (m *Meter) fullest(proc string, pids []int, reported func(dir string) int64
 		return m.last
 	}
 
+	files, err := procfs.NewFS(proc)
+	if err != nil {
+		return Use{}
+	}
+
 	var fullest Use
 	var listed int64
 	for _, pid := range pids {
 		dir := filepath.Join(proc, strconv.Itoa(pid))
-		u := Use{Open: reported(dir), Limit: softLimit(dir)}
+		u := Use{Open: reported(dir), Limit: softLimit(files, pid)}
 		if u.Open == 0 {
 			u.Open = listedCount(dir)
 			listed += u.Open
@@ -82,11 +88,13 @@ func listedCount(dir string) (count int64) {
 	}
 }
 
-// softLimit reads the limit from a file, because prlimit needs CAP_SYS_RESOURCE for another user's process.
-func softLimit(dir string) int64 {
-	text, _ := os.ReadFile(filepath.Join(dir, "limits"))
-	_, row, _ := strings.Cut(string(text), "Max open files")
-	soft, _, _ := strings.Cut(strings.TrimSpace(row), " ")
-	limit, _ := strconv.ParseInt(soft, 10, 64)
-	return limit
+// softLimit returns 0 if the limit cannot be read. It is read from /proc, because prlimit needs CAP_SYS_RESOURCE for another
+// user's process.
+func softLimit(proc procfs.FS, pid int) int64 {
+	p, err := proc.Proc(pid)
+	if err != nil {
+		return 0
+	}
+	limits, _ := p.Limits() //nolint:errcheck // they are zero after an error
+	return int64(limits.OpenFiles)
 }

@@ -16,7 +16,7 @@ func procWith(t *testing.T, uses ...openfiles.Use) string {
 	t.Helper()
 	files := fstest.MapFS{}
 	for pid, u := range uses {
-		limits := fmt.Appendf(nil, "Max processes   7   7   processes\nMax open files   %d   524288   files\n", u.Limit)
+		limits := fmt.Appendf(nil, "Limit   Soft Limit   Hard Limit   Units\nMax open files   %d   524288   files\n", u.Limit)
 		files[fmt.Sprintf("%d/limits", pid)] = &fstest.MapFile{Data: limits}
 		for fd := range u.Open {
 			files[fmt.Sprintf("%d/fd/%d", pid, fd)] = &fstest.MapFile{}
