@@ -74,6 +74,8 @@ type ResourceUse struct {
 	Limit int64 `json:"limit"`
 	// FullInSeconds is when the limit will be reached. It is absent unless the use rises steadily, and that will be soon.
 	FullInSeconds int64 `json:"fullInSeconds,omitempty"`
+	// Near is true if the status warns of this limit, or if the resource is nearly used up while the group has a symptom.
+	Near bool `json:"near,omitempty"`
 }
 
 // RulesOutCapacity reports whether the verdict has located a cause that more instances would not relieve.

@@ -122,7 +122,8 @@ func TestWhyShowsTheVerdict(t *testing.T) {
 		{Instance: "web-01", Resource: client.ResourceCPU, Used: 99, Limit: 100},
 		{Instance: "web-01", Resource: client.ResourceMemory, Used: 1 << 20, Limit: 1 << 30},
 	}
-	leak := []client.ResourceUse{{Instance: "web-07", Resource: client.ResourceDescriptors, Used: 600, Limit: 1024, FullInSeconds: 200}}
+	leak := []client.ResourceUse{{Instance: "web-07", Resource: client.ResourceDescriptors, Used: 600, Limit: 1024, FullInSeconds: 200, Near: true}}
+	busy := []client.ResourceUse{{Instance: "web-01", Resource: client.ResourceCPU, Used: 99, Limit: 100, Near: true}, calm[1]}
 
 	for name, c := range map[string]struct {
 		verdict *client.Verdict
@@ -137,7 +138,7 @@ log      3 times: Too many open files
 
 web stays
 hint   ` + advice},
-		"more load": {&client.Verdict{Symptom: "requests wait", Place: client.PlaceLoad, CapacityHelps: true, Resources: calm}, `symptom  requests wait
+		"more load": {&client.Verdict{Symptom: "requests wait", Place: client.PlaceLoad, CapacityHelps: true, Resources: busy}, `symptom  requests wait
 limit    instance web-01 uses 99% of its CPU
 
 web stays

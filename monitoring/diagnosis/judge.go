@@ -44,6 +44,7 @@ func Judge(in Input, name string) client.Verdict {
 		add(client.VerdictRow{Kind: durablekeys.KindRequest, Stage: "program", Instance: i.ID, Node: i.Node}, d.table.parts[i.ID], Usual{})
 		for _, u := range d.Reports[i.Node].Resources {
 			if u.Instance == i.ID {
+				u.Near = d.isNearLimit(g, u) || (v.Symptom != "" && shareOf(u) > nearShare)
 				v.Resources = append(v.Resources, u)
 			}
 		}

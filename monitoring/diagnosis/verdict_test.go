@@ -431,11 +431,12 @@ func TestLimits(t *testing.T) {
 		"one leaks in minutes": {memory(func(step int) int { return 280 + 22*step }, level(280)), 80 * time.Second},
 		"all leak in hours":    {memory(func(step int) int { return 500 + step/10 }, func(step int) int { return 500 + step/10 }), 255 * time.Minute},
 		"descriptors leak":     {func(id string, step int) []client.ResourceUse { return use(id, client.ResourceDescriptors, 40+50*step) }, 70 * time.Second},
-		"descriptors are used": {func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceDescriptors, 900) }, diagnosis.Step},
+		"descriptors are used": {func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceDescriptors, 850) }, diagnosis.Step},
 		"a full, level heap":   {uses: memory(level(950), level(300))},
 		"garbage":              {uses: memory(func(step int) int { return 600 + 100*(step%4) }, level(300))},
 		"ever more garbage":    {uses: memory(func(step int) int { return 600 + 5*step*(step%3/2) }, level(300))},
 		"all heaps warm up":    {uses: memory(warmUp, warmUp)},
+		"busy CPUs":            {uses: func(id string, _ int) []client.ResourceUse { return use(id, client.ResourceCPU, 990) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newCluster(t).workload(1)
@@ -450,7 +451,25 @@ func TestLimits(t *testing.T) {
 			} else if codes := w.run(20 * time.Minute); len(codes) > 0 {
 				t.Errorf("it has had %v", codes)
 			}
+
+			if first := w.verdict("web").Resources[0]; first.Near != (tt.after > 0) {
+				t.Errorf("the verdict disagrees with the status: %+v", first)
+			}
 		})
+	}
+}
+
+func TestAFullResourceIsNearBesideASymptom(t *testing.T) {
+	w := newCluster(t).workload(1, allOfWeb(healthy)...)
+	w.uses = func(id string, _ int) []client.ResourceUse {
+		return use(id, client.ResourceCPU, map[string]int{"web-1": 850}[id])
+	}
+	w.run(2 * time.Minute)
+	w.streams[0].takes = time.Second
+	w.run(time.Minute)
+
+	if uses := w.verdict("web").Resources; !uses[0].Near || uses[1].Near {
+		t.Errorf("only the first should be near its limit: %+v", uses)
 	}
 }
 

@@ -19,8 +19,6 @@ import (
 const (
 	// The most rows that `group why` prints of each sort. -o json has all of them.
 	maxTotalRows, maxNamedRows, maxPeerRows, maxLimitRows = 12, 5, 3, 5
-	// nearShare is the share of a limit from which a resource is shown, even if its use does not rise.
-	nearShare = 0.9
 	// logsEvery is how often a watch reads the logs at most.
 	logsEvery = 10 * time.Second
 	// verdictWait bounds a watch's blocking read, because a verdict changes without any write to the state.
@@ -90,12 +88,10 @@ func withoutReferral(hint, group string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(hint, ": "), "; details")
 }
 
-// nearLimits returns the first few resources that are almost used up, or will be soon. Busy CPUs count only beside a symptom.
+// nearLimits returns the first few resources that are near their limits.
 func nearLimits(v *client.Verdict) (near []client.ResourceUse) {
 	for _, r := range v.Resources {
-		isNear := r.FullInSeconds > 0 || (r.Limit > 0 && float64(r.Used) >= nearShare*float64(r.Limit))
-		isHarmless := r.Resource == client.ResourceCPU && v.Symptom == ""
-		if isNear && !isHarmless && len(near) < maxLimitRows {
+		if r.Near && len(near) < maxLimitRows {
 			near = append(near, r)
 		}
 	}

@@ -8,7 +8,7 @@ import { bytes, ms, num, sentence, short, stamp } from '../words.js'
  * @typedef {{
  *   kind: string, stage?: string, instance?: string, node?: string, count: number, errors?: number, typicalMs?: number, usualMs?: number,
  * }} Row
- * @typedef {{ instance: string, resource: string, used: number, limit: number, fullInSeconds?: number }} Use
+ * @typedef {{ instance: string, resource: string, used: number, limit: number, fullInSeconds?: number, near?: boolean }} Use
  * @typedef {{ symptom?: string, cause?: string, hint?: string, since?: string, instances?: string[], rows?: Row[], resources?: Use[] }} Verdict
  */
 
@@ -17,14 +17,13 @@ const TOTALS = 12
 const NAMED = 5
 const PEERS = 3
 const LIMITS = 5
-const NEAR = 0.9
 
 /**
  * Draws the verdict on a group; nothing if the group is healthy.
  * @param {Verdict} [v]
  */
 export function verdict(v = {}) {
-  const near = nearLimits(v)
+  const near = (v.resources ?? []).filter(use => use.near).slice(0, LIMITS)
   if (!v.symptom && near.length === 0) return false
 
   const rows = v.symptom ? shownRows(v) : []
@@ -36,15 +35,6 @@ export function verdict(v = {}) {
     near.map(use => h('p', { class: 'short' }, describeUse(use))),
     rows.length > 0 && table('Work of the last minute', ['Last minute', '#Count', '#Errors', '#Typical', '#Usual'], rows.map(drawRow)))
 }
-
-/**
- * Busy CPUs count only beside a symptom.
- * @param {Verdict} v
- */
-const nearLimits = ({ symptom, resources = [] }) => resources
-  .filter(use => use.fullInSeconds || (use.limit > 0 && use.used >= NEAR * use.limit))
-  .filter(use => symptom || use.resource !== 'CPU')
-  .slice(0, LIMITS)
 
 /** @param {Use} use */
 function describeUse({ instance, resource, used, limit, fullInSeconds }) {
