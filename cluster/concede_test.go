@@ -27,7 +27,8 @@ func TestALoserForgetsADeadWinner(t *testing.T) {
 	})
 }
 
-// The loser wins the pre-vote of the next term, and its voter dies before the real vote.
+// The loser wins the pre-vote of the next term, and its voter dies before the real vote. Raft's random timers decide
+// whether it has conceded by then.
 func TestALoserForgetsADeadWinnerInTheNextTerm(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		f := running(t, 3)
@@ -47,6 +48,10 @@ func TestALoserForgetsADeadWinnerInTheNextTerm(t *testing.T) {
 			}
 			synctest.Sleep(100 * time.Microsecond)
 		}
+		if loser.Status().Term == term {
+			t.Fatal("the loser has begun no further term")
+		}
+
 		f.kill(voter)
 		f.until("the loser forgets the winner", func() bool { return loser.Status().Leader == "" })
 	})

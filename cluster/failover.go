@@ -199,8 +199,10 @@ func (f *failover) handOver(ctx context.Context, stuck time.Duration) {
 	f.log.Error("the disk has stalled; transferring leadership", "stalled", stuck)
 	f.met.handovers.Inc()
 	f.raft.stall(true)
+	followers := f.byProgress(ctx)
+
 	began := time.Now()
-	for _, name := range f.byProgress(ctx) {
+	for _, name := range followers {
 		// An order that has timed out may still arrive, and the followers' own timers have run out by then.
 		if f.raft.stuckFor() == 0 || time.Since(began) >= f.cfg.Timing.PeerTimeout {
 			return
