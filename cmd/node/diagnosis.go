@@ -152,6 +152,7 @@ func (d *diagnostics) evidence(ctx context.Context) diagnosis.Evidence {
 	e := diagnosis.Evidence{
 		Conditions: d.view.conditions(),
 		Reports:    d.reports.Recent(ctx),
+		FailedAt:   d.reports.FailedAt(),
 		History:    *d.history.Load(),
 		Explain:    d.explainer.explain,
 		Unreached:  d.unreached.Found(),

@@ -35,6 +35,8 @@ type Evidence struct {
 	Conditions []fsm.NodeCondition
 	// Reports has the latest report of each node that has responded; nil if none was asked.
 	Reports map[string]Report
+	// FailedAt has the nodes whose last request for a report has failed, with the time of that.
+	FailedAt map[string]time.Time
 	// History is what this node has observed over time.
 	History History
 	// Unreached has the instances that a state from before the node's start calls healthy, and that the node cannot reach.

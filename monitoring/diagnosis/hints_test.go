@@ -65,23 +65,26 @@ func TestTooFewHealthyVotersBlockChanges(t *testing.T) {
 
 // Gossip still finds n3 alive, as it does for over 10 s between zones.
 func TestLaggingVoterThatIsSilentIsUnreachable(t *testing.T) {
-	const long = 6 * time.Second
+	const long, never = 6 * time.Second, 0
 	for name, tt := range map[string]struct {
-		problem           string
-		unheard, reported time.Duration
-		want              []string
+		problem            string
+		unheard, failedAgo time.Duration
+		want               []string
 	}{
-		"it is silent":            {"lags", long, long, []string{"quorum_at_risk", "node_unreachable n3", "group_degraded web"}},
-		"it responds to Raft":     {"lags", 0, long, []string{"quorum_at_risk"}},
-		"it has sent its report":  {"lags", long, 0, []string{"quorum_at_risk"}},
-		"it has all that is sent": {"", long, long, nil},
+		"it is silent":               {"lags", long, time.Second, []string{"quorum_at_risk", "node_unreachable n3", "group_degraded web"}},
+		"it responds to Raft":        {"lags", 0, time.Second, []string{"quorum_at_risk"}},
+		"its report is on the way":   {"lags", time.Hour, never, []string{"quorum_at_risk"}},
+		"it was last asked long ago": {"lags", time.Hour, time.Hour, []string{"quorum_at_risk"}},
+		"it has all that is sent":    {"", long, time.Second, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
-			member, report := &c.in.Cluster.Members[2], c.in.Reports["n3"]
+			member := &c.in.Cluster.Members[2]
 			member.Problem, member.LastContactMs = tt.problem, tt.unheard.Milliseconds()
-			report.At = c.in.Now.Add(-tt.reported)
-			c.in.Reports["n3"] = report
+			delete(c.in.Reports, "n3")
+			if tt.failedAgo != never {
+				c.in.FailedAt = map[string]time.Time{"n3": c.in.Now.Add(-tt.failedAgo)}
+			}
 			if tt.problem != "" {
 				c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
 			}

@@ -85,8 +85,8 @@ func (d *diagnosis) collectNodes() {
 
 		// Between zones, gossip needs over 10 s. A voter lags sooner, and must not pass for one with a bad disk meanwhile.
 		since, isUnreachable := Unreachable(m, d.Now)
-		hasMissedRound := d.Reports != nil && d.Now.Sub(latest(since, d.Reports[m.Name].At)) > Step
-		isUnreachable = isUnreachable || (m.Problem != "" && hasMissedRound)
+		isSilent := d.Now.Sub(since) >= silentAfter && d.Now.Sub(d.FailedAt[m.Name]) <= reportMaxAge
+		isUnreachable = isUnreachable || (m.Problem != "" && isSilent)
 		n.isSick = m.Problem != "" && m.Status == "alive" && !isUnreachable
 		if isUnreachable && !n.isDown() {
 			n.state, n.since = client.NodeUnreachable, since

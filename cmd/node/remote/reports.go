@@ -41,7 +41,8 @@ type Reports struct {
 	mu      sync.Mutex
 	round   *reportRound // the newest
 	reports map[string]diagnosis.Report
-	failed  map[string]bool
+	// failedAt has the nodes whose last call has failed, with its end.
+	failedAt map[string]time.Time
 }
 
 // reportRound is one call to every node.
@@ -62,7 +63,7 @@ type reportRequest struct {
 func NewReports(node string, c ReportCluster, own func() diagnosis.Report, wall func() time.Time) *Reports {
 	return &Reports{
 		node: node, cluster: c, own: own, wall: wall, rounds: make(chan *reportRound, 1),
-		reports: map[string]diagnosis.Report{}, failed: map[string]bool{},
+		reports: map[string]diagnosis.Report{}, failedAt: map[string]time.Time{},
 	}
 }
 
@@ -118,6 +119,13 @@ func (r *Reports) Recent(ctx context.Context) map[string]diagnosis.Report {
 	return reports
 }
 
+// FailedAt returns the nodes whose last call has failed, with the time of that.
+func (r *Reports) FailedAt() map[string]time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.failedAt)
+}
+
 // currentRound returns the round of this step, which it starts if there is none.
 func (r *Reports) currentRound() *reportRound {
 	last := history.StepAt(r.cluster.Now().Add(-trafficSettled))
@@ -150,8 +158,8 @@ func (r *Reports) collect(ctx context.Context, round *reportRound) {
 
 	r.mu.Lock()
 	maps.DeleteFunc(r.reports, func(name string, _ diagnosis.Report) bool { return !isAsked(name) })
-	known, failed := maps.Clone(r.reports), r.failed
-	r.failed = map[string]bool{}
+	maps.DeleteFunc(r.failedAt, func(name string, _ time.Time) bool { return !isAsked(name) })
+	known, failedAt := maps.Clone(r.reports), maps.Clone(r.failedAt)
 	r.mu.Unlock()
 
 	var awaited, calls sync.WaitGroup
@@ -167,7 +175,7 @@ func (r *Reports) collect(ctx context.Context, round *reportRound) {
 			r.update(ctx, name, known[name], round.last)
 		})
 		calls.Go(func() { // beside the call, because Alive takes seconds over a broken link
-			if failed[name] || r.isDead(name) {
+			if _, hasFailed := failedAt[name]; hasFailed || r.isDead(name) {
 				stopWaiting()
 			}
 		})
@@ -201,8 +209,9 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		r.failed[node] = true
+		r.failedAt[node] = report.At
 		return
 	}
+	delete(r.failedAt, node)
 	r.reports[node] = report
 }

@@ -78,8 +78,14 @@ func TestReports(t *testing.T) {
 		async.Sleep(t.Context(), 2*time.Second)
 		recent(500 * time.Millisecond) // for the frozen node, once
 		recent(0)
+		if failed := reports.FailedAt(); len(failed) > 0 {
+			t.Errorf("a call that still runs has failed: %v", failed)
+		}
 
 		async.Sleep(t.Context(), diagnosis.Step)
+		if failed := reports.FailedAt(); len(failed) != 1 || failed["frozen"].IsZero() {
+			t.Errorf("the failed calls are %v", failed)
+		}
 		got := recent(0)
 		if len(got) != 2 || len(got["current"].Samples) != 2 {
 			t.Errorf("got %+v", got)
