@@ -74,7 +74,7 @@ type ResourceUse struct {
 	Limit int64 `json:"limit"`
 	// FullInSeconds is when the limit will be reached. It is absent unless the use rises steadily, and that will be soon.
 	FullInSeconds int64 `json:"fullInSeconds,omitempty"`
-	// Near is true if the status warns of this limit, or if the resource is nearly used up while the group has a symptom.
+	// Near is true if the use meets the thresholds of instance_limit_near, or exceeds 80 % while the group has a symptom.
 	Near bool `json:"near,omitempty"`
 }
 
