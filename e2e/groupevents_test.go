@@ -122,7 +122,7 @@ func metricIsMisspelt(t *testing.T) {
 
 // Status names both policies, and the group keeps its size at the advised threshold.
 func policiesFight(t *testing.T) {
-	s := newStory(t)
+	s := newStory(t, "--evaluation-interval", "5s") // the default; nodes would miss a size that lasts only two seconds
 	s.deployWeb("--min", "2", "--max", "3")
 	s.run("policy create web up --metric requests --operator > --threshold 4.2 --direction up --adjustment 1 --cooldown 10s",
 		"policy create web down --metric requests --operator < --threshold 4 --direction down --adjustment 1 --cooldown 10s")
@@ -144,7 +144,8 @@ func policiesFight(t *testing.T) {
 // The command warns, and the remedy that it names holds the size.
 func policyUndoesAManualSize(t *testing.T) {
 	s, _ := scaledByJobs(t)
-	s.prints("group scale web 2", "will override this size", "paceline autoscaler suspend web")
+	// It "will" or "may", depending on whether the last evaluation has had a pushed value.
+	s.prints("group scale web 2", "override this size", "paceline autoscaler suspend web")
 	s.await(time.Minute, "the size for the load", s.hasSize(4, 4))
 
 	s.run("autoscaler suspend web --for 1h --reason test", "group scale web 5")
