@@ -17,7 +17,7 @@ func (a application) usage() {
 
 	  const [i] = instances('db')
 	  await visit('/ui/instances/' + i.id)
-	  await see('.facts', /Memory used [\d.]+ MiB of 32 MiB reserved Disk used by volumes .*, none reserved/)
+	  await see('.facts', /Memory used [\d.]+ MiB of 32 MiB reserved File descriptors \d+ of \d+ Disk used by volumes .*, none reserved/)
 
 	  await visit('/ui/nodes/' + i.node)
 	  await see('.facts', /Disk used [\d.,]+ .iB of [\d.,]+ .iB none reserved/)
