@@ -72,6 +72,7 @@ func TestLaggingVoterThatIsSilentIsUnreachable(t *testing.T) {
 		want               []string
 	}{
 		"it is silent":               {"lags", long, time.Second, []string{"quorum_at_risk", "node_unreachable n3", "group_degraded web"}},
+		"it was heard since":         {"lags", 4 * time.Second, long, []string{"quorum_at_risk"}},
 		"it responds to Raft":        {"lags", 0, time.Second, []string{"quorum_at_risk"}},
 		"its report is on the way":   {"lags", time.Hour, never, []string{"quorum_at_risk"}},
 		"it was last asked long ago": {"lags", time.Hour, time.Hour, []string{"quorum_at_risk"}},

@@ -83,9 +83,10 @@ func (d *diagnosis) collectNodes() {
 		n.isVoter = m.Role == "voter"
 		d.nodeNamed[m.Name] = n
 
-		// Between zones, gossip needs over 10 s. A voter lags sooner, and must not pass for one with a bad disk meanwhile.
+		// Between zones, gossip needs over 10 s. A silent voter lags sooner, and would pass for one with a bad disk.
 		since, isUnreachable := Unreachable(m, d.Now)
-		isSilent := d.Now.Sub(since) >= silentAfter && d.Now.Sub(d.FailedAt[m.Name]) <= reportMaxAge
+		hasFailedCall := d.FailedAt[m.Name].After(since) && d.Now.Sub(d.FailedAt[m.Name]) <= reportMaxAge
+		isSilent := hasFailedCall && d.Now.Sub(since) >= silentAfter
 		isUnreachable = isUnreachable || (m.Problem != "" && isSilent)
 		n.isSick = m.Problem != "" && m.Status == "alive" && !isUnreachable
 		if isUnreachable && !n.isDown() {
