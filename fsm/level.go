@@ -41,11 +41,13 @@ const (
 	LevelTurns = 15
 	// LevelProducts adds tasks, listeners, late responses, messages between groups, and values on disk.
 	LevelProducts = 16
-	// LevelDefaults adds what is new since release 0.8.0; levels.txt lists it.
+	// LevelDefaults adds questions, indexes, derived IDs, the record of erasures, signed session IDs, and a cluster's name.
 	LevelDefaults = 17
+	// LevelLoad adds what is new since release 0.9.0; levels.txt lists it.
+	LevelLoad = 18
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelDefaults
+	NewestLevel = LevelLoad
 	// OldestLevel is the level of the previous release. Below it, a node only replays its log, elects and raises the level.
 	OldestLevel = LevelProducts
 )
