@@ -3,8 +3,8 @@
 
 GO      ?= go
 TAGS    := nomsgpack
-# The next release, the number of commits and the hash: 0.9.0-dev.1234.gabcdef0. A release sets VERSION=0.9.0.
-VERSION ?= 0.9.0-dev$(shell n=$$(git rev-list --count HEAD 2>/dev/null) && echo .$$n.g$$(git describe --always --exclude='*' --dirty=.dirty))
+# The next release, the number of commits and the hash: 0.10.0-dev.1234.gabcdef0. A release sets VERSION=0.10.0.
+VERSION ?= 0.10.0-dev$(shell n=$$(git rev-list --count HEAD 2>/dev/null) && echo .$$n.g$$(git describe --always --exclude='*' --dirty=.dirty))
 LDFLAGS := -s -w -X main.version=$(VERSION)
 IMAGE   ?= paceline:local
 DIST    ?= dist

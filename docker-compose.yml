@@ -28,7 +28,7 @@ x-environment: &environment
   PACELINE_TRAFFIC_ADDR: 0.0.0.0:7780
   PACELINE_HTTPS_ADDR: 0.0.0.0:7743
   PACELINE_CLUSTER_KEY_FILE: /keys/cluster.key
-  # Set it to 16 in .env to try an upgrade from 0.8.0; see docs/upgrading.md.
+  # Set it to 17 in .env to try an upgrade from 0.9.0; see docs/upgrading.md.
   PACELINE_HOLD_FEATURE_LEVEL: "${PACELINE_HOLD_FEATURE_LEVEL:-0}"
   # The image has no C library and no shell, so uploaded programs must be static Linux binaries.
   PACELINE_ALLOW_ARTIFACTS: "true"

@@ -78,6 +78,9 @@ func TestReleaseData(t *testing.T) {
 			f.readsExports()
 			f.readsCredentials(inv)
 		}
+		if f.hasIndexes() {
+			f.importsIndexes(inv.Indexes)
+		}
 	})
 }
 
@@ -161,6 +164,9 @@ func (f *releaseFleet) readsCredentials(inv *inventory) {
 	out := f.mustInvoke(invocation{bin: present(), line: "api GET /v1/whoami", env: []string{"XDG_CONFIG_HOME=" + f.path("config"), "PACELINE_ENDPOINTS="}})
 	if !strings.Contains(out, `"ci"`) {
 		f.t.Errorf("logged in as %s, want ci", out)
+	}
+	if f.hasIndexes() {
+		f.readsNamedLogin(own.Endpoints[0])
 	}
 }
 

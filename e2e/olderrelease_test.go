@@ -15,11 +15,11 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
-// TestOlderReleaseIsRefused tries to upgrade a secured cluster of 0.7.0 node by node, in place and by a restart. Both are
+// TestOlderReleaseIsRefused tries to upgrade a secured cluster of 0.8.0 node by node, in place and by a restart. Both are
 // refused without harm. Then it stops all nodes, as the errors advise, and upgrades the cluster while one machine is dead.
 func TestOlderReleaseIsRefused(t *testing.T) {
 	t.Parallel()
-	from, err := release.Find("0.7.0")
+	from, err := release.Find("0.8.0")
 	must(t, err)
 	old := releaseBinary(t, from)
 

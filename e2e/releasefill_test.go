@@ -86,6 +86,12 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	f.fillGroups()
 	if f.secured() {
 		f.fillAccess(inv)
+	}
+	if f.hasIndexes() {
+		f.fillNames(inv)
+		inv.Indexes = f.fillIndexes()
+	}
+	if f.secured() {
 		f.fillDeployments()
 		f.fillKeyspaces()
 	}

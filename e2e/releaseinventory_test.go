@@ -45,8 +45,9 @@ type inventory struct {
 	Invitation string
 	// Cursor leads to the second template; ETag is that of the template late.
 	Cursor, ETag string
-	Turns        *turnInventory `json:",omitempty"`
-	Tasks        *taskInventory `json:",omitempty"`
+	Turns        *turnInventory  `json:",omitempty"`
+	Tasks        *taskInventory  `json:",omitempty"`
+	Indexes      *indexInventory `json:",omitempty"`
 }
 
 // response is what a release returned for a GET.
@@ -97,6 +98,9 @@ func (f *releaseFleet) inventoryPaths() []response {
 	}
 	if f.hasTasks() {
 		list = append(list, f.taskPaths()...)
+	}
+	if f.hasIndexes() {
+		list = append(list, f.indexPaths()...)
 	}
 	var users []string
 	for k := range sessionCount {
@@ -345,6 +349,10 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	}
 	if f.hasTasks() {
 		f.stillRunsTasks(inv)
+	}
+	if f.hasIndexes() {
+		f.stillReadsIndexes(inv.Indexes)
+		f.keepsNameAndErasures()
 	}
 }
 

@@ -190,6 +190,9 @@ func TestReleaseFullBackup(t *testing.T) {
 		if f.hasTasks() {
 			f.stillRunsTasks(inv)
 		}
+		if f.hasIndexes() {
+			f.stillReadsIndexes(inv.Indexes)
+		}
 		f.launchesWithSecret()
 
 		for _, name := range keptKeyspaces {

@@ -116,6 +116,7 @@ func (f *releaseFleet) startTraffic(inv *inventory) *upgradeTraffic {
 	if f.hasDurableKeys() {
 		u.client(ctx, countInTurn)
 		u.client(ctx, repeatTurns)
+		u.client(ctx, writeAndRead)
 	}
 	return u
 }

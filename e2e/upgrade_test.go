@@ -46,6 +46,7 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 		f.settled("turns-data", len(f.nodes))
 		f.converged("turns")
 		f.taskGroupsSettled()
+		f.listsSettled()
 	}
 	traffic.without(nil)
 }

@@ -49,11 +49,11 @@ const (
 	// NewestLevel is the highest level that this version knows.
 	NewestLevel = LevelLoad
 	// OldestLevel is the level of the previous release. Below it, a node only replays its log, elects and raises the level.
-	OldestLevel = LevelProducts
+	OldestLevel = LevelDefaults
 )
 
 // OldestRelease is the release that has [OldestLevel], and the only earlier one with which this version shares a cluster.
-const OldestRelease = "0.8.0"
+const OldestRelease = "0.9.0"
 
 // Level is the feature level that every member of the cluster knows, 0 before
 // the cluster has an identity.

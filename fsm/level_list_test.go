@@ -25,6 +25,7 @@ var releasedLevels = map[int]string{
 	14: "f5ac69a8f4b67c4c",
 	15: "7f63b85e773cc12e",
 	16: "8714facd2d20e092",
+	17: "a4e0af4bbdf98ced",
 }
 
 // inventory is everything that the log and the snapshots can hold, by its name in levels.txt.

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cmd/node/privatenet"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
@@ -25,6 +26,7 @@ const installByHand = `useradd --system --home-dir /var/lib/paceline --shell /us
 	install -D -m 600 /dev/stdin /etc/paceline/paceline.env <<-END
 	PACELINE_DOCKER=true
 	PACELINE_TRUST_DEPLOYERS=true
+	PACELINE_ALLOW_PUBLIC_INSTANCES=true
 	PACELINE_HTTP_ADDR=:80
 	PACELINE_SHUTDOWN_DELAY=3s
 	PACELINE_PROFILE=wan
@@ -39,13 +41,13 @@ var movedRequests = []string{
 	`POST http://cart.example.com/carts/anna/items {"name": "tea"}`,
 }
 
-// movingCluster runs release 0.8.0 on three servers with public addresses.
+// movingCluster runs the latest release on three servers with public addresses.
 type movingCluster struct {
 	*provider
 	nodes []*server
 }
 
-// TestMoveToPrivateNetwork follows the step in CHANGELOG.md for a cluster with public addresses, with the real systemd.
+// TestMoveToPrivateNetwork moves a running cluster from public addresses to a private network, and then upgrades it, with the real systemd.
 func TestMoveToPrivateNetwork(t *testing.T) {
 	skipUnlessSelected(t, "private")
 	c := &movingCluster{provider: startProvider(t)}
@@ -53,7 +55,6 @@ func TestMoveToPrivateNetwork(t *testing.T) {
 
 	stage(t, "install", c.install)
 	stage(t, "deploy", c.deploy)
-	stage(t, "refused upgrade", c.refuseUpgrade)
 	stage(t, "setup", c.loaded(c.setUpNetwork))
 	stage(t, "restarts", c.loaded(c.restartNodes))
 	stage(t, "group restarts", c.loaded(c.restartGroups))
@@ -76,8 +77,7 @@ func (c *movingCluster) loaded(step func(*testing.T)) func(*testing.T) {
 }
 
 func (c *movingCluster) install(t *testing.T) {
-	old, err := release.Find("0.8.0")
-	must(t, err)
+	old := release.Latest()
 	source, err := old.Source(c.ctx)
 	if errors.Is(err, release.ErrNoHistory) {
 		t.Skip(err)
@@ -121,21 +121,11 @@ func (c *movingCluster) deploy(t *testing.T) {
 	}
 }
 
-// refuseUpgrade checks the reason for the steps, and puts the old binary back.
-func (c *movingCluster) refuseUpgrade(t *testing.T) {
-	out := c.nodes[0].run(t, `cp /usr/local/bin/paceline old; install paceline /usr/local/bin/
-		if paceline upgrade 2>&1; then exit 1; fi
-		install old /usr/local/bin/paceline`)
-	if !strings.Contains(out, "network setup") {
-		t.Errorf("the refusal does not name the remedy:\n%s", out)
-	}
-}
-
 func (c *movingCluster) setUpNetwork(t *testing.T) {
 	printed := regexp.MustCompile(`sudo paceline (network setup .*)`)
 	command := "network setup 203.0.113.1 203.0.113.2 203.0.113.3"
 	for _, k := range []int{0, 1, 2, 0, 1} {
-		out := c.nodes[k].run(t, "sudo ./paceline %s", command)
+		out := c.nodes[k].run(t, "sudo paceline %s", command)
 		t.Log(out)
 		command = printed.FindStringSubmatch(out)[1]
 	}
@@ -174,7 +164,7 @@ func (c *movingCluster) upgrade(t *testing.T) {
 	for _, m := range c.nodes {
 		m.run(t, "install paceline /usr/local/bin/paceline; paceline upgrade; paceline status")
 	}
-	c.nodes[0].await(t, "paceline cluster status | grep -i 'level.* 17'")
+	c.nodes[0].await(t, "paceline cluster status | grep -i 'level.* %d'", fsm.NewestLevel)
 }
 
 // reboot restarts one server in order, and then cuts the power of all.

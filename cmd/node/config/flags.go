@@ -42,7 +42,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.NonVoter, "non-voter", c.NonVoter, "never be promoted to a Raft voter; a node that is already a voter stays one")
 	f.IntVar(&c.MaxVoters, "max-voters", cmp.Or(c.MaxVoters, 5), "maximum number of Raft voters; additional nodes join as non-voters")
 	f.DurationVar(&c.DeadNodeGrace, "dead-node-grace", cmp.Or(c.DeadNodeGrace, 10*time.Minute), "how long a voter may be down before the leader removes it")
-	f.IntVar(&c.HoldFeatureLevel, "hold-feature-level", c.HoldFeatureLevel, "keep the cluster from rising above this feature level, so that an upgrade can be rolled back: 16 for release 0.8.0")
+	f.IntVar(&c.HoldFeatureLevel, "hold-feature-level", c.HoldFeatureLevel, "keep the cluster from rising above this feature level, so that an upgrade can be rolled back: 17 for release 0.9.0")
 	f.StringVar(&c.Profile, "profile", cmp.Or(c.Profile, "lan"), "timing profile for Raft and gossip: lan or wan")
 	f.StringVar(&c.LogStore, "raft-log-store", c.LogStore, "Raft log store: wal or boltdb; boltdb needs a new data directory, and wal migrates an existing boltdb log (default: the store in use, or wal for a new data directory)")
 

@@ -21,7 +21,8 @@ go build -o recorder ./record
 
 sed -i 's/^func (m \*Machine) Apply(/func (m *Machine) untapped(/' fsm/machine.go
 cp "$here/record/tap.go.txt" fsm/tap.go
-PACELINE_TAPS=$tree/taps go test -vet=off -short ./fsm ./fsm/affinity ./scaling ./sharding
+# The tap allocates, which the test of a write's cost would count.
+PACELINE_TAPS=$tree/taps go test -vet=off -short -skip TestCostOfAWrite ./fsm ./fsm/affinity ./scaling ./sharding
 
 ./recorder taps/* >recording
 gzip -9n <recording >"$here/$release.jsonl.gz"
