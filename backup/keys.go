@@ -152,7 +152,7 @@ func (r *restorer) dealPages(ctx context.Context, k *fsm.Keyspace, pages pageRea
 func (r *restorer) loadPages(ctx context.Context, k *fsm.Keyspace, pages <-chan *archive.Page) error {
 	last := map[int]replica.Number{}
 	for page := range pages {
-		r.keepReceipts(k, page)
+		keepReceipts(k, page)
 		entries := unexpired(page, r.cfg.Cluster.Now().UnixMilli())
 		if len(entries) == 0 {
 			continue

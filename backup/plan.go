@@ -166,13 +166,6 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 			WithHint("upgrade every node and remove any --hold-feature-level, then restore the backup again")
 	}
 
-	needed := min(b.State.Level(), fsm.LevelDefaults) // the last level that has changed the entries of durable keys
-	for _, name := range p.named(archive.Keyspace) {
-		if saved, _ := b.Keyspace(name); saved.IsDurable() && needed >= fsm.LevelTurns && live.Level() < needed {
-			return fsm.Errorf(fsm.Unavailable, "cluster", "", "is at feature level %d, but the durable keys in keyspace %s need level %d", live.Level(), name, needed).
-				WithHint("upgrade every node and remove any --hold-feature-level, then restore the backup again")
-		}
-	}
 	for _, group := range p.named(archive.Volume) {
 		if err := checkLoadable(b, archive.Volume+group, next, group); err != nil {
 			return err

@@ -38,30 +38,6 @@ func shopBackup() *archive.Contents {
 	return b
 }
 
-func TestNewerDurableKeysAreRefusedWithoutTheState(t *testing.T) {
-	service := &fsm.Service{Hosts: []string{"bank.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
-	bankAt := func(level int) *fsm.State {
-		c := fsmtest.New()
-		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/web"}})
-		c.Must(fsm.PutGroup{Group: fsm.Group{Name: "bank", Template: "web", MaxSize: 1, Service: service}})
-		return c.State()
-	}
-
-	const older, newer = fsm.LevelTurns - 1, fsm.LevelTurns
-	for _, c := range []struct{ saved, live int }{
-		{older, older}, {older, newer}, {newer, newer}, {newer, older}, {fsm.LevelProducts, newer}, {newer, fsm.LevelProducts},
-		{fsm.LevelDefaults, fsm.LevelProducts}, {fsm.LevelProducts, fsm.LevelDefaults},
-	} {
-		b := &archive.Contents{State: bankAt(c.saved)}
-		b.Summary = client.BackupSummary{ID: "b", ClusterID: "c", CreatedAt: savedAt, Parts: []client.BackupPart{{Name: "keyspace/bank-data"}}}
-
-		_, _, err := backup.Plan(b, bankAt(c.live), client.RestoreOptions{Only: []string{"keyspace/bank-data"}}, savedAt)
-		if isRefused := err != nil; isRefused != (c.saved > c.live) || (isRefused && !strings.Contains(err.Error(), "durable keys in keyspace bank-data need level")) {
-			t.Errorf("%+v: %v", c, err)
-		}
-	}
-}
-
 func TestAnotherPartOfTheSameBackupNeedsAgain(t *testing.T) {
 	live := cluster("new", orders, dbTemplate, dbGroup, fsm.CommitBackup{Backup: "b"}).State()
 	o := client.RestoreOptions{Replace: []string{"volume/db"}, KeepLive: true}

@@ -8,8 +8,8 @@ import (
 
 // keepReceipts converts the receipts from before feature level 17 in a page of durable keys. Otherwise the time since the backup
 // would count as their age, and a client's repeat would run again.
-func (r *restorer) keepReceipts(k *fsm.Keyspace, page *archive.Page) {
-	if !k.IsDurable() || r.live.Level() < fsm.LevelDefaults {
+func keepReceipts(k *fsm.Keyspace, page *archive.Page) {
+	if !k.IsDurable() {
 		return
 	}
 

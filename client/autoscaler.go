@@ -22,12 +22,7 @@ func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Wh
 
 // WhyWithVerdict is [Client.Why] with the verdict on the group's requests. It costs the node as much as [Client.Status].
 func (c *Client) WhyWithVerdict(ctx context.Context, group string, opts ...Option) (*Why, error) {
-	route := path("groups", group, "why")
-	why, err := c.get[Why](ctx, route, append([]Option{query("verdict", "true")}, opts...))
-	if CodeOf(err) == fsm.Invalid { // a node of 0.8.0 refuses that parameter
-		return c.get[Why](ctx, route, opts)
-	}
-	return why, err
+	return c.get[Why](ctx, path("groups", group, "why"), append([]Option{query("verdict", "true")}, opts...))
 }
 
 // ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".

@@ -28,9 +28,9 @@ type DurableChange struct {
 	KeyBase64 string `json:"keyBase64,omitempty"`
 	// Action is set (writes values), replace (gives the key exactly these values, index entries and alarm), stage (stores a part
 	// of the values of a large replacement), delete (removes the values, the index entries and the alarm, and empties the stored responses),
-	// erase (deletes the key, and keeps restores from bringing it back; from feature level 17),
+	// erase (deletes the key, and keeps restores from bringing it back),
 	// ring-alarm, cancel-alarm, retry-messages, discard-messages, retry-tasks, cancel-tasks, discard-tasks (deletes tasks and
-	// their results), retry-closings and discard-closings (for the closing turns of listeners; from feature level 17),
+	// their results), retry-closings and discard-closings (for the closing turns of listeners),
 	// pause (holds the messages to the key, and its alarm) or resume.
 	Action string `json:"action"`
 	// ID makes the change safe to repeat for 5 minutes. It has up to 64 bytes, and the parts of a replacement share one.
@@ -44,7 +44,7 @@ type DurableChange struct {
 	Part int `json:"part,omitempty"`
 	// Alarm is the alarm of replace; omitted for none.
 	Alarm time.Time `json:"alarm,omitzero"`
-	// Index has all index entries of replace, which removes the key's others; from feature level 17. Their key is ignored.
+	// Index has all index entries of replace, which removes the key's others. Their key is ignored.
 	Index []IndexEntry `json:"index,omitempty"`
 	// To selects the messages to one receiver.
 	To string `json:"to,omitempty"`

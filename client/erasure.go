@@ -57,7 +57,7 @@ func (c *Client) EraseDeletedValues(ctx context.Context, group, id string, opts 
 // ErasureRequest names the keys that an erasure is for. It deletes none of them.
 type ErasureRequest struct {
 	// KeysBase64 are up to 256 base64-encoded keys. The nodes remove only what concerns those from their history of turns.
-	// Without keys, and below feature level 17, they clear that for all groups. Each repeat of the request needs the same keys.
+	// Without keys, they clear that for all groups. Each repeat of the request needs the same keys.
 	KeysBase64 []string `json:"keysBase64,omitempty"`
 }
 
@@ -85,7 +85,7 @@ type ErasedKeys struct {
 	Complete bool `json:"complete"`
 }
 
-// FindErasedKeys returns the keys of a query that were erased in a group. It needs feature level 17, and the right to read
+// FindErasedKeys returns the keys of a query that were erased in a group. It needs the right to read
 // the keyspace GROUP-data, which need not exist any more.
 func (c *Client) FindErasedKeys(ctx context.Context, group string, q ErasedKeysQuery, opts ...Option) (*ErasedKeys, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-erased-keys")

@@ -174,7 +174,7 @@ type ClusterStatus struct {
 	Quorum  Quorum   `json:"quorum"`
 	// FeatureLevel is the version of the replicated state. Only releases that support it can run in the cluster.
 	FeatureLevel int `json:"featureLevel,omitempty"`
-	// AcceptsSecretValues is true if a plan or an apply can have secretValues, which needs a secured cluster at feature level 17.
+	// AcceptsSecretValues is true if a plan or an apply can have secretValues, which needs a secured cluster.
 	AcceptsSecretValues bool `json:"acceptsSecretValues,omitempty"`
 	// Problem is a human-readable description of a problem with the responding node.
 	Problem string `json:"problem,omitempty"`

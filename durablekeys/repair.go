@@ -31,7 +31,7 @@ const (
 	Replace Action = "replace"
 	// Delete removes a key's values, alarm and index entries, and empties the responses in its receipts.
 	Delete Action = "delete"
-	// Erase is Delete, and then records the key's hash, so that a restore leaves the key out. It needs feature level 17.
+	// Erase is Delete, and then records the key's hash, so that a restore leaves the key out.
 	Erase Action = "erase"
 	// RingAlarm makes the alarm due now, also if it is parked.
 	RingAlarm Action = "ring-alarm"
@@ -51,9 +51,9 @@ const (
 	CancelTasks Action = "cancel-tasks"
 	// DiscardTasks deletes tasks and results, so that the key gets none.
 	DiscardTasks Action = "discard-tasks"
-	// RetryClosings makes the key's failing closing turns due now. It needs feature level 17.
+	// RetryClosings makes the key's failing closing turns due now.
 	RetryClosings Action = "retry-closings"
-	// DiscardClosings deletes closing turns. It needs feature level 17.
+	// DiscardClosings deletes closing turns.
 	DiscardClosings Action = "discard-closings"
 )
 
@@ -79,7 +79,7 @@ type Repair struct {
 	// Part counts the earlier parts of a replacement, and Alarm is its alarm; zero for none.
 	Part  int
 	Alarm time.Time
-	// Index has all index entries of a replacement, which needs feature level 17 for any. Their Key is ignored.
+	// Index has all index entries of a replacement. Their Key is ignored.
 	Index []IndexEntry
 	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task or a listener.
 	To, Message string
@@ -107,7 +107,7 @@ type Repairer interface {
 	Messages(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []Waiting, next string, err error)
 	// Tasks is Messages for the tasks and results of a key, by ID.
 	Tasks(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []WaitingTask, next string, err error)
-	// Backlogs returns keys that have tasks. It needs feature level 17.
+	// Backlogs returns keys that have tasks.
 	Backlogs(ctx context.Context, data *fsm.Keyspace, q BacklogQuery) ([]Backlog, error)
 }
 

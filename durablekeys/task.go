@@ -38,7 +38,7 @@ type Task struct {
 	JSON     []byte
 	Timeout  time.Duration
 	Attempts int
-	// Delay is the time until its first run. MaxPause is that of an [Outcome]. Both need feature level 17.
+	// Delay is the time until its first run. MaxPause is that of an [Outcome].
 	Delay, MaxPause time.Duration
 }
 

@@ -148,7 +148,7 @@ func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
 		n.start()
 	}
 	for _, n := range damaged {
-		n.says("start or upgrade node " + good.name + " first")
+		n.says("start node " + good.name + " first")
 		if dirs := setAsideStores(t, n); len(dirs) > 0 {
 			t.Fatalf("%s has trusted a damaged store: %v", n.name, dirs)
 		}

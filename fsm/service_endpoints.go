@@ -44,12 +44,9 @@ func (i *Instance) Endpoint() (e Endpoint, ok bool) {
 	}, true
 }
 
-// RoutesTurnsThroughNodes reports whether new instances with turns listen on loopback, and other nodes reach any instance
-// with turns through its node's peer port. An old state errs on the safe side: it has no such address either.
-func (s *State) RoutesTurnsThroughNodes() bool { return s.Level() >= LevelDefaults }
-
-// IsReachedThroughNode reports whether only an instance's own node may dial its address.
-func (s *State) IsReachedThroughNode(i *Instance) bool { return i.Turns && s.RoutesTurnsThroughNodes() }
+// IsReachedThroughNode reports whether only an instance's own node may dial its address. Other nodes use that node's peer port.
+// It depends on the level because the result of [PinShard] has the address.
+func (s *State) IsReachedThroughNode(i *Instance) bool { return i.Turns && s.Level() >= LevelDefaults }
 
 // DirectAddress returns the address at which clients on any machine reach an instance, or "" if there is none.
 func (s *State) DirectAddress(i *Instance) string {

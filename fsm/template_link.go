@@ -222,7 +222,6 @@ func (s *State) usesLink(g *Group, service string) bool {
 
 // ServiceAdmits reports whether an internal service admits the instances and runs of a group: its own, those of its
 // project, and those of a group that uses a link to it. It is true if this state, which may be old, lacks either group.
-// Nodes enforce the rule from [LevelDefaults] on, and only report it before.
 func (s *State) ServiceAdmits(service, group string) bool {
 	to, hasService := s.Groups.Get(service)
 	from, hasGroup := s.Groups.Get(group)

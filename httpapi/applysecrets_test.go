@@ -53,7 +53,6 @@ func TestADeployerRotatesAPasswordAfterAReview(t *testing.T) {
 	const review, second = "would lose its value, which differs from yours", "second"
 	reviewed := a.reviewed(withValue(second), ci)
 	a.wantRefusal(review, "POST", "/v1/apply", withValue(second), ci)
-	a.wantRefusal(review, "POST", "/v1/apply", reviewed, ci, atLevel(fsm.LevelDefaults-1))
 
 	hash, _, _ := strings.Cut(reviewed, ",")
 	a.wantRefusal("nothing was changed", "POST", "/v1/apply", hash+","+withValue("third")[1:], ci, current)

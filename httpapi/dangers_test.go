@@ -114,7 +114,6 @@ func TestEveryDangerOnEveryRoute(t *testing.T) {
 					t.Errorf("the hint is %q", p.Hint)
 				}
 				a.wantRefusal(c.text, "POST", "/v1/apply", file)
-				a.wantRefusal(c.text, "POST", "/v1/apply", a.reviewed(file), atLevel(fsm.LevelDefaults-1))
 				if plan := want[fsm.Plan](t, a.do("POST", "/v1/plan", file), 200); !strings.HasSuffix(plan.Items[0].Review, c.text) {
 					t.Errorf("the plan has the review %q", plan.Items[0].Review)
 				}
@@ -295,17 +294,6 @@ func TestAProtectionThatOvertakesAWriteStays(t *testing.T) {
 		if g, _ := a.cluster.State().Groups.Get("shop"); len(g.Service.AllowFrom) == 0 {
 			t.Errorf("%s has removed the rule", way)
 		}
-	}
-}
-
-func TestAnOlderClientAppliesHarmlessPlans(t *testing.T) {
-	a := newWithDurableCart(t)
-	body := a.reviewed(files("group shop " + shopWith(`{}`)))
-	for range 2 {
-		a.mustWrite("POST", "/v1/apply", body, atLevel(fsm.LevelDefaults-1), "Idempotency-Key: k")
-	}
-	for _, bad := range []string{"", "0", "new", "10, 11"} {
-		problem(t, a.do("POST", "/v1/apply", body, atLevel(bad)), 422, fsm.Invalid)
 	}
 }
 

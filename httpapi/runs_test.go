@@ -67,9 +67,6 @@ func TestOnlyItsCreatorReadsARunUnmasked(t *testing.T) {
 	}{
 		"its creator asks":           {id: "R", token: deployerToken, header: asks, unmasked: true},
 		"its creator does not ask":   {id: "R", token: deployerToken, header: silent},
-		"its creator's CLI":          {id: "R", token: deployerToken, header: atLevel(fsm.LevelDefaults)},
-		"its creator's older CLI":    {id: "R", token: deployerToken, header: atLevel(fsm.LevelProducts), unmasked: true},
-		"an operator's older CLI":    {id: "R", token: operatorToken, header: atLevel(fsm.LevelProducts)},
 		"an operator asks":           {id: "R", token: operatorToken, header: asks, isRefused: true},
 		"an admin asks":              {id: "R", token: adminToken, header: asks, isRefused: true},
 		"an instance instead of run": {id: instance, token: deployerToken, header: asks, isRefused: true},

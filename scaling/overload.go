@@ -37,9 +37,7 @@ func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 
 	o.Completed, o.TimedOut = policy.Round(completed), policy.Round(timedOut)
 	o.RollingOut = s.ActiveRollout(c.group.Name) != nil
-	if s.Level() >= fsm.LevelDefaults { // earlier releases cannot unpack a round that has these
-		o.Limited = policy.Round(limited)
-		o.Hash = c.group.Service.Hash()
-		o.NoneCompleted = hasArrivals && completed == 0 && c.group.Service.CountsResponses()
-	}
+	o.Limited = policy.Round(limited)
+	o.Hash = c.group.Service.Hash()
+	o.NoneCompleted = hasArrivals && completed == 0 && c.group.Service.CountsResponses()
 }

@@ -3,7 +3,6 @@ package cli_test
 import (
 	"bytes"
 	"context"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,11 +21,6 @@ import (
 // deployer returns a function that runs `paceline deploy -d` against a cluster. It returns the exit code and
 // the writes that were sent.
 func deployer(t *testing.T, cluster *httpapitest.Cluster) func(args string) (int, string) {
-	return deployerVia(t, cluster, http.Handler.ServeHTTP)
-}
-
-// deployerVia is deployer with a function that passes each request to the API.
-func deployerVia(t *testing.T, cluster *httpapitest.Cluster, serve func(http.Handler, http.ResponseWriter, *http.Request)) func(args string) (int, string) {
 	api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +35,7 @@ func deployerVia(t *testing.T, cluster *httpapitest.Cluster, serve func(http.Han
 			writes = append(writes, r.Method)
 			mu.Unlock()
 		}
-		serve(api, w, r)
+		api.ServeHTTP(w, r)
 	}))
 	t.Cleanup(func() {
 		_ = api.Shutdown(context.Background())
@@ -89,22 +83,11 @@ func TestDeployIsOneWrite(t *testing.T) {
 	}
 }
 
-// serveWithoutDrops hides the field drops of plans, which a node of 0.8.0 does not send.
-func serveWithoutDrops(api http.Handler, w http.ResponseWriter, r *http.Request) {
-	r.Header.Del("Accept-Encoding")
-	response := httptest.NewRecorder()
-	api.ServeHTTP(response, r)
-
-	maps.Copy(w.Header(), response.Header())
-	w.WriteHeader(response.Code)
-	_, _ = w.Write(bytes.ReplaceAll(response.Body.Bytes(), []byte(`"drops"`), []byte(`"other"`)))
-}
-
-func TestAFolderKeepsVariablesThroughAnOlderNode(t *testing.T) {
+func TestAFolderKeepsVariables(t *testing.T) {
 	t.Chdir(t.TempDir())
 	cluster := httpapitest.New("n1")
 	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
-	deploy := deployerVia(t, cluster, serveWithoutDrops)
+	deploy := deployer(t, cluster)
 
 	for _, step := range []struct {
 		environment string

@@ -23,19 +23,12 @@ var _ func(*client.Client, context.Context, string, ...client.Option) (*fsm.Why,
 var logReader = client.Caller{Routes: map[string]client.RouteScope{"get-instance-logs": {}}}
 
 // verdictNode serves the group web, which is at its maximum and has no policy. Only the instance web-07 has a log.
-// Without a verdict, it is a node of release 0.8.0.
 func verdictNode(v *client.Verdict, caller client.Caller) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case "/v1/groups/web/why":
 			why := client.Why{Why: fsm.Why{Group: "web", Summary: "web stays"}}
-			if r.FormValue("verdict") == "true" && v == nil {
-				w.Header().Set("Content-Type", "application/problem+json")
-				w.WriteHeader(http.StatusBadRequest)
-				_ = json.NewEncoder(w).Encode(client.Problem{Code: fsm.Invalid, Detail: "query is not valid"})
-				return
-			}
 			if r.FormValue("verdict") == "true" {
 				why.Verdict = v
 			}
@@ -129,7 +122,7 @@ func TestWhyShowsTheVerdict(t *testing.T) {
 		verdict *client.Verdict
 		want    string
 	}{
-		"a node without verdicts": {nil, "web stays\nhint   " + advice},
+		"nothing measured": {nil, "web stays\nhint   " + advice},
 		"a healthy group": {&client.Verdict{Rows: rows, Resources: calm}, `web stays
   responses   typically 23ms in the last minute, and usually 2.0ms
 hint          ` + advice},

@@ -45,7 +45,8 @@ func (g relaunchGuard) check(all drivers) error {
 	return nil
 }
 
-// isBeingUpgraded reports whether the node succeeds another process, or its cluster is still at the previous release's level.
+// isBeingUpgraded reports whether the node succeeds another process, or has the data directory of a release that
+// launched instances despite these obstacles.
 func (g relaunchGuard) isBeingUpgraded() bool {
 	if g.env.isReturning || !g.env.isOnMachine() {
 		return false
@@ -60,7 +61,7 @@ func (g relaunchGuard) launchObstacle(d driver.Driver) string {
 	isProcess, refusal := d.Name() == process.Name, refusalOf(d)
 
 	switch {
-	case isProcess && g.cfg.ExposesDockerSocket(): // the previous release launches none either
+	case isProcess && g.cfg.ExposesDockerSocket(): // earlier releases launch none either
 		return ""
 	case d.Name() != fsm.DriverWebhook && !g.cfg.PrivateInstances():
 		return "they would listen on a public address; restart the node with " + permit.PrivateFlags

@@ -44,7 +44,7 @@ func (id turnID) String() string {
 	return hex.EncodeToString(id[:])
 }
 
-// AssignIDs gives IDs to the work that a reply schedules. id is the turn's own ID. It needs feature level 17, and no lock.
+// AssignIDs gives IDs to the work that a reply schedules. id is the turn's own ID. It needs no lock.
 // Without this call, the commit draws random IDs for messages and tasks, and stores none for an alarm.
 func (t *Turn) AssignIDs(id string, e *Effects) {
 	switch t.Cause.(type) {

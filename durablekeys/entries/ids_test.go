@@ -40,7 +40,7 @@ func (s *shard) request(e entries.Effects) {
 func (s *shard) repairAlarm(action durablekeys.Action, at time.Time) {
 	s.t.Helper()
 	repair := &durablekeys.Repair{Key: "a", ID: fmt.Sprint(rand.Uint64()), Action: action, Alarm: at}
-	r := &entries.Request{Op: entries.Repair, Repair: repair, StartBy: s.now, StoresTurnID: true}
+	r := &entries.Request{Op: entries.Repair, Repair: repair, StartBy: s.now}
 	if _, err := entries.Apply(s, entries.HeadName("a"), r, s.now); err != nil {
 		s.t.Fatal(err)
 	}

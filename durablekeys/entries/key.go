@@ -31,7 +31,7 @@ type Shard interface {
 	ClockOffset() clockoffset.Offset
 	// ReceiptLimit is how many bytes the receipts of one key's Idempotency-Keys may take now. It is 0 while no key of the shard can have that many.
 	ReceiptLimit() int
-	// KeepsReceipts reports whether the receipts of Idempotency-Keys age by a [ReceiptClock]. That needs feature level 17.
+	// KeepsReceipts reports whether the receipts of Idempotency-Keys age by a [ReceiptClock].
 	KeepsReceipts() bool
 	// IsFull reports whether the store refuses writes that are no upkeep.
 	IsFull() bool
@@ -103,9 +103,7 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		}
 		return k.result, err
 	case Repair:
-		if r.StoresTurnID {
-			k.alarmTurn = randomTurnID()
-		}
+		k.alarmTurn = randomTurnID()
 		err = k.repair(r.Repair, r.StartBy)
 		return k.result, err
 	case Sweep:

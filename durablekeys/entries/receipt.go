@@ -144,7 +144,7 @@ func (r *Receipt) consume(k *key, response []byte) error {
 
 // storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.
 func (k *key) storeReceipt(r *Receipt, stored storedReceipt) {
-	wasKept := stored.expires >= replica.KeptFrom // this leader may not have seen the level rise yet
+	wasKept := stored.expires >= replica.KeptFrom
 	stored.expires = max(dueOf(stored.expires), k.now.Add(r.Keep+ClockMargin).UnixMilli())
 	if wasKept || (r.IsClients() && k.shard.KeepsReceipts()) {
 		stored.expires += replica.KeptFrom

@@ -34,10 +34,10 @@ const (
 	// ListTasks comes from operators.
 	ListTasks
 
-	// ListBacklogs walks the whole shard of its key. It needs feature level 17.
+	// ListBacklogs walks the whole shard of its key.
 	ListBacklogs
 
-	// ReadIndex has no key. The store carries it out in several shards, from feature level 17.
+	// ReadIndex has no key. The store carries it out in several shards.
 	ReadIndex
 )
 
@@ -57,9 +57,6 @@ type Request struct {
 	// Repair has passed [CheckRepair], and must begin by StartBy.
 	Repair  *durablekeys.Repair
 	StartBy time.Time
-	// StoresTurnID gives the alarm that a Repair sets a random turn ID, which needs feature level 17. The shard's leader sets it,
-	// so it is not encoded.
-	StoresTurnID bool
 	// Renewed, of Sweep, is a revision since which the key's shard has had a new epoch.
 	Renewed uint64
 	// Released, of SettleReleases, is the response to the last one. The first has at most To.

@@ -77,7 +77,7 @@ type news struct {
 	Shards int `json:"shards,omitempty"`
 	// IsGone says that the data has been deleted or restored.
 	IsGone bool `json:"gone,omitempty"`
-	// Leader names the node that has found nothing for a full poll, and offers to serve a watch. Release 0.8.0 offers none.
+	// Leader names the node that has found nothing for a full poll, and offers to serve a watch.
 	Leader string `json:"leader,omitempty"`
 	// Resume has the pollers of a watch that must poll again.
 	Resume map[string]bool `json:"resume,omitempty"`

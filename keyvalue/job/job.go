@@ -135,7 +135,7 @@ func checkGroup(st *fsm.State, name string) error {
 	}
 
 	t, err := st.TemplateAt(g.Template, g.Version)
-	if err == nil && t.Turns && st.RoutesTurnsThroughNodes() {
+	if err == nil && t.Turns {
 		return fsm.Errorf(fsm.Invalid, "group", name, "has turns, so its instances accept no jobs").WithHint("run the job in a group without turns")
 	}
 	return nil

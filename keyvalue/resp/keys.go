@@ -51,27 +51,18 @@ func (x *exec) page(from string) (keys []string, next string) {
 
 // shardKeys responds with a list of the matching keys. If the shard has more, the place to continue follows the list.
 //
-//	shard.keys PATTERN                → all keys, as release 0.8.0 expects; its leaders ignore the other arguments
 //	shard.keys PATTERN KEY            → a page, and the next key
 //	shard.keys PATTERN BOOKMARK SCOPE → a page, and the next bookmark; nil if the bookmark is unknown
 func shardKeys(x *exec) {
-	switch len(x.args) {
-	case 1:
-		keys, next := x.page("")
-		for next != "" {
-			var more []string
-			more, next = x.page(next)
-			keys = append(keys, more...)
-		}
-		x.matching(keys)
-	case 2:
-		keys, next := x.page(x.args[1])
-		x.matching(keys)
-		if next != "" {
-			x.text(next)
-		}
-	default:
+	if len(x.args) > 2 {
 		keysAtBookmark(x)
+		return
+	}
+
+	keys, next := x.page(x.args[1])
+	x.matching(keys)
+	if next != "" {
+		x.text(next)
 	}
 }
 
@@ -100,29 +91,16 @@ func (x *exec) matching(keys []string) {
 	}
 }
 
-// shardFlush deletes a page of keys, and responds with their number.
-//
-//	shard.flush     → the first page that has keys, as release 0.8.0 expects; it repeats this until the number is 0
-//	shard.flush KEY → the page from that key on; the next key follows the number, and is "" at the shard's end
+// shardFlush deletes the page of keys that begins at its argument. It responds with their number, and then with
+// the next key, which is "" at the shard's end.
 func shardFlush(x *exec) {
-	isPaged := len(x.args) > 0
-	from := ""
-	if isPaged {
-		from = x.args[0]
-	}
-
-	keys, next := x.page(from)
-	for !isPaged && len(keys) == 0 && next != "" {
-		keys, next = x.page(next)
-	}
+	keys, next := x.page(x.args[0])
 	for _, key := range keys {
 		x.Delete(key)
 	}
 
 	x.int(int64(len(keys)))
-	if isPaged {
-		x.text(next)
-	}
+	x.text(next)
 }
 
 // shardRange returns the numbers of the shards from one up to, but without, another.
@@ -259,8 +237,8 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 		answers := c.s.cfg.Store.Do(ctx, c.keyspace, steps...)
 		hasDeleted = hasDeleted || slices.ContainsFunc(answers, hasFlushedKeys)
 
-		var hasAdvanced bool
-		if steps, hasAdvanced = nextFlushSteps(k, steps, answers); hasAdvanced {
+		steps = nextFlushSteps(k, steps, answers)
+		if len(steps) > 0 {
 			ctx = c.deadline.next()
 		}
 
@@ -283,20 +261,16 @@ func firstFlushSteps(k *fsm.Keyspace) []store.Command {
 	return inShards(k, shardRange(0, k.Shards), "shard.flush", nil)
 }
 
-// nextFlushSteps returns the steps for the shards that have more keys, and whether any of them begins at a later key.
-func nextFlushSteps(k *fsm.Keyspace, steps []store.Command, answers []store.Answer) (more []store.Command, hasAdvanced bool) {
+// nextFlushSteps returns the steps for the shards that have more keys.
+func nextFlushSteps(k *fsm.Keyspace, steps []store.Command, answers []store.Answer) (more []store.Command) {
 	for i, a := range answers {
 		end, _ := redcon.ReadNextRESP(a.Text)
 		_, next := redcon.ReadNextRESP(a.Text[end:])
-		switch {
-		case len(next.Data) > 0:
+		if len(next.Data) > 0 {
 			more = append(more, shardCommand(k, steps[i].Shard, "shard.flush", next.Data))
-			hasAdvanced = true
-		case !next.Exists() && hasFlushedKeys(a): // a leader of release 0.8.0 names no key
-			more = append(more, steps[i])
 		}
 	}
-	return more, hasAdvanced
+	return more
 }
 
 func hasFlushedKeys(a store.Answer) bool {

@@ -10,7 +10,6 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/keyvalue/resp"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
 
@@ -130,28 +129,6 @@ func TestLargeShardsAreReadAndFlushedInSteps(t *testing.T) {
 		if cursor, keys := scanOnce(t, client, "0"); cursor == "0" || len(keys) > 0 {
 			t.Errorf("one step has passed all tombstones: cursor %s, %d keys", cursor, len(keys))
 		}
-	})
-}
-
-// Release 0.8.0 sends no key to begin at, and as a leader it ignores one.
-func TestWholeShardCommandsOfThePreviousRelease(t *testing.T) {
-	inCluster(t, func(t *testing.T, p *ports) {
-		want := fill(t, p, 25_000)
-		p.faults.fault = func(c store.Command) *store.Answer {
-			switch {
-			case strings.Contains(c.Text, "shard.flush"):
-				c.Text = resp.Encode("shard.flush")
-			case strings.Contains(c.Text, "shard.keys"):
-				c.Text = resp.Encode("shard.keys", []byte("*"))
-			}
-			return &p.store.Do(t.Context(), "default", c)[0]
-		}
-
-		client := newPeer(p.dial("b", p.plain))
-		if cursor, keys := scanOnce(t, client, "0"); cursor != "0" || !slices.Equal(keys, want) {
-			t.Errorf("cursor %s, %d keys", cursor, len(keys))
-		}
-		client.do(t, "FLUSHDB | DBSIZE", "+OK", ":0")
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 
 // A shard's response has at most [store.MaxAnswer] bytes. Outside a transaction, the entry node repeats a larger MGET in halves.
 
-// valuesTooLarge begins the error of such an MGET, also from a leader of release 0.8.0.
+// valuesTooLarge begins the error of such an MGET.
 const valuesTooLarge = "ERR the values exceed"
 
 // maxUndivided is the number of keys whose values always fit into a shard's response.

@@ -37,7 +37,7 @@ var (
 	// callReadmit gets the number of a store that must be in sync for a moment, even if it is slow.
 	callReadmit = rpc.Call[uint64, rpc.None]{Name: "shard-readmit", Timeout: slowFor}
 
-	// callExtents returns what a store, damaged or open, can give to a salvage. Releases up to 0.8.0 refuse it, and callSalvage.
+	// callExtents returns what a store, damaged or open, can give to a salvage.
 	callExtents = rpc.Call[uint64, inventory]{Name: "shard-extents", Timeout: bulkAttempt}
 	// callSalvage returns how the repair of a store stands. With true, it accepts the loss that it returns.
 	callSalvage = rpc.Call[bool, repairReport]{Name: "shard-salvage", Timeout: callTimeout}

@@ -58,9 +58,6 @@ func (d durableKeys) survey(ctx context.Context, group string, read *entries.Ind
 	ctx, cancel := context.WithTimeout(ctx, durablekeys.IndexTimeout)
 	defer cancel()
 
-	if err := d.checkIndexLevel(ctx); err != nil {
-		return nil, err
-	}
 	data, err := d.data(ctx, group, fsm.NotFound)
 	if err != nil {
 		return nil, err
@@ -71,18 +68,4 @@ func (d durableKeys) survey(ctx context.Context, group string, read *entries.Ind
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the index cannot be read in full: %v", cause).WithHint("see `paceline keyspace status %s`", data.Name)
 	}
 	return parts, err
-}
-
-// checkIndexLevel refuses a read that some node may not understand. Only the newest state can say that the level is too low.
-func (d durableKeys) checkIndexLevel(ctx context.Context) error {
-	c := d.store.cfg.Cluster
-	if c.State().Level() >= fsm.LevelDefaults {
-		return nil
-	}
-
-	newest, err := c.StrongState(ctx)
-	if err != nil || newest.Level() >= fsm.LevelDefaults {
-		return err
-	}
-	return fsm.Errorf(fsm.Conflict, "", "", "indexes need feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
 }

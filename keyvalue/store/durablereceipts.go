@@ -15,7 +15,7 @@ import (
 // confirmTimeout is how long the beats of one pass wait for the cluster's newest state.
 const confirmTimeout = time.Second
 
-// receiptKeeper ages the receipts of Idempotency-Keys, which do not expire by themselves from feature level 17 (ADR 144).
+// receiptKeeper ages the receipts of Idempotency-Keys, which do not expire by themselves (ADR 144).
 // Every replica marks its overdue receipts by the shard's [entries.ReceiptClock]. Only the leader writes the clock, and deletes.
 type receiptKeeper struct{ e *engine }
 
@@ -95,7 +95,7 @@ func (k receiptKeeper) age(s *shard, now time.Time) (more bool) {
 func hasKeptReceipts(st *fsm.State) bool {
 	for _, k := range st.Keyspaces.All() {
 		if k.IsDurableData() {
-			return st.Level() >= fsm.LevelDefaults
+			return true
 		}
 	}
 	return false

@@ -134,9 +134,6 @@ func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, r *entrie
 	if r.Op == entries.Settle {
 		entries.KeepAlarmForTurn(st, group, b.key, &r.Outcome)
 	}
-	if r.Op == entries.Repair {
-		r.StoresTurnID = st.Level() >= fsm.LevelDefaults
-	}
 
 	now := d.e.cluster.Now()
 	b.tx.start(s, now, onlyReads)

@@ -23,7 +23,7 @@ const (
 // callErase gets the ID of a forced erasure, and returns how far the store has come with it.
 var callErase = rpc.Call[rpc.Text, durablekeys.NodeErasure]{Name: "shard-erase", Timeout: holdsTimeout}
 
-// callEraseKeys is [callErase] for an erasure that names keys. It needs feature level 17.
+// callEraseKeys is [callErase] for an erasure that names keys.
 var callEraseKeys = rpc.Call[forcedErasure, durablekeys.NodeErasure]{Name: "shard-erase-keys", Timeout: holdsTimeout}
 
 type forcedErasure struct {
@@ -65,10 +65,6 @@ func (c clusterEraser) askAll(ctx context.Context, f forcedErasure) ([]durableke
 	st, err := c.store.cfg.Cluster.StrongState(ctx)
 	if err != nil {
 		return nil, err
-	}
-
-	if st.Level() < fsm.LevelDefaults {
-		f.Erased = durablekeys.ErasedKeys{}
 	}
 
 	var nodes []durablekeys.NodeErasure

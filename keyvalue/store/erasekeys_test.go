@@ -12,27 +12,22 @@ import (
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
 )
 
-func TestAnErasureNamesItsKeysOnceAllNodesKnowThatCall(t *testing.T) {
-	for level, want := range map[int]string{fsm.LevelDefaults - 1: `{"" []}`, fsm.LevelDefaults: `{"lots" ["\xff"]}`} {
-		synctest.Test(t, func(t *testing.T) {
-			w := storetest.NewAt(t, level, nil)
-			defer w.Close()
+func TestAnErasureNamesItsKeysToOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.NewAt(t, fsm.OldestLevel, nil)
+		defer w.Close()
 
-			var observed atomic.Value
-			w.Start("n1", &storetest.Disk{})
-			w.Start("n2", &storetest.Disk{
-				OnErasure: func(keys durablekeys.ErasedKeys) { observed.Store(fmt.Sprintf("%q", keys)) },
-				Refuses:   func(method string) bool { return level < fsm.LevelDefaults && method == "shard-erase-keys" },
-			})
+		var observed atomic.Value
+		w.Start("n1", &storetest.Disk{})
+		w.Start("n2", &storetest.Disk{OnErasure: func(keys durablekeys.ErasedKeys) { observed.Store(fmt.Sprintf("%q", keys)) }})
 
-			keys := durablekeys.ErasedKeys{Group: "lots", Keys: [][]byte{{0xff}}}
-			w.Until("both nodes have confirmed", func() bool {
-				nodes, _ := w.Nodes()["n1"].Store.Eraser().Force(t.Context(), "id", keys)
-				return len(nodes) == 2 && !slices.ContainsFunc(nodes, func(n durablekeys.NodeErasure) bool { return !n.IsConfirmed })
-			})
-			if got := observed.Load(); got != want {
-				t.Errorf("at level %d, the other node has got %v, want %s", level, got, want)
-			}
+		keys := durablekeys.ErasedKeys{Group: "lots", Keys: [][]byte{{0xff}}}
+		w.Until("both nodes have confirmed", func() bool {
+			nodes, _ := w.Nodes()["n1"].Store.Eraser().Force(t.Context(), "id", keys)
+			return len(nodes) == 2 && !slices.ContainsFunc(nodes, func(n durablekeys.NodeErasure) bool { return !n.IsConfirmed })
 		})
-	}
+		if got, want := observed.Load(), `{"lots" ["\xff"]}`; got != want {
+			t.Errorf("the other node has got %v, want %s", got, want)
+		}
+	})
 }

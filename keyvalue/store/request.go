@@ -25,7 +25,7 @@ const (
 	opChange
 	// opDurable is a step on a durable key, which the [hook] carries out. Its key is the name of the head.
 	opDurable
-	// opSurvey is a read of several shards, which the [hook] carries out. It needs feature level 17.
+	// opSurvey is a read of several shards, which the [hook] carries out.
 	opSurvey
 	// opStep is a step of a turn. Its key is the name of the head too, and it never leaves its node.
 	opStep

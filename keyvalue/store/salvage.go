@@ -125,7 +125,7 @@ func (s *salvager) round(ctx context.Context) outcome {
 	case len(p.opening) > 0:
 		s.waitFor("it waits for the store of node " + strings.Join(p.opening, ", ") + ", which is still reading its files")
 	case len(p.withholding) > 0:
-		s.waitFor("it waits for the data of node " + strings.Join(p.withholding, ", ") + "; upgrade that node if it runs 0.8.0 or older")
+		s.waitFor("it waits for the data of node " + strings.Join(p.withholding, ", "))
 	case !s.status.isAccepted(&p.loss):
 		s.advise(s.damage, p.loss.advice())
 	default:

@@ -92,7 +92,7 @@ func (w onFiles) salvage(acceptLoss bool) store.Salvage {
 
 func TestSalvageJoinsLogsWithHolesApart(t *testing.T) {
 	tier.Require(t, tier.CI)
-	for _, level := range []int{fsm.LevelProducts, fsm.NewestLevel} {
+	for _, level := range []int{fsm.OldestLevel, fsm.NewestLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			withFilesAt(t, level, 3, func(t *testing.T, w onFiles) {
 				w.cutPowerWithHoles("a", "b", "c")
@@ -298,7 +298,7 @@ func TestSalvageNamesADeadNodeFirst(t *testing.T) {
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.cutPowerWithHoles("b", "b")
 		w.boot("n1", "n2")
-		w.awaitAdvice("start or upgrade node n3 first", "n1", "n2")
+		w.awaitAdvice("start node n3 first", "n1", "n2")
 		w.wantClosed("n1", "n2")
 
 		w.boot("n3")
@@ -343,7 +343,7 @@ func TestSalvageWaitsForAStoreThatOpens(t *testing.T) {
 	})
 }
 
-func TestSalvageWaitsForAnOlderRelease(t *testing.T) {
+func TestSalvageWaitsForNodesThatListNoFragments(t *testing.T) {
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "single", Shards: 4, Replicas: 1}})
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 4, MinInSync: 3}}) // so that n1 stays in sync
@@ -351,14 +351,14 @@ func TestSalvageWaitsForAnOlderRelease(t *testing.T) {
 		pass(2 * time.Second)
 		w.cutPowerWithHoles("a")
 
-		var isUpgraded atomic.Bool
+		var isListing atomic.Bool
 		for _, node := range []string{"n2", "n3"} {
-			w.disk(node).Refuses = func(method string) bool { return method == "shard-extents" && !isUpgraded.Load() }
+			w.disk(node).Refuses = func(method string) bool { return method == "shard-extents" && !isListing.Load() }
 		}
 		w.boot("n1", "n2", "n3")
-		w.awaitAdvice("it waits for the data of node n2, n3; upgrade", "n1")
+		w.awaitAdvice("it waits for the data of node n2, n3", "n1")
 
-		isUpgraded.Store(true)
+		isListing.Store(true)
 		w.awaitAdvice("keyspace single may have lost writes", "n1")
 		if report := w.salvage(true); len(report.Losses) != 1 {
 			t.Errorf("the report is %+v", report)

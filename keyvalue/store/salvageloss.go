@@ -117,7 +117,7 @@ func (l *loss) byKeyspace() (list []KeyspaceLoss) {
 func (l *loss) advice() string {
 	var parts []string
 	if len(l.Silent) > 0 {
-		parts = append(parts, "start or upgrade node "+strings.Join(l.Silent, ", ")+" first, which may have the missing writes")
+		parts = append(parts, "start node "+strings.Join(l.Silent, ", ")+" first, which may have the missing writes")
 	} else if l.IsEveryReplicaDamaged {
 		parts = append(parts, "all replicas of some shards are damaged")
 	}
@@ -228,7 +228,7 @@ func (s *Store) Salvage(ctx context.Context, acceptLoss bool) (Salvage, error) {
 		switch {
 		case !hasCondition(st, node, fsm.ConditionStoreDamaged):
 		case !hasResponded:
-			report.Advice = "it does not respond; upgrade the node if it runs 0.8.0 or older, and keep its store directory"
+			report.Advice = "it does not respond; keep its store directory"
 		case report.Advice == "" && !report.IsOpen:
 			report.Advice = "it is still reading its files; keep its store directory"
 		}

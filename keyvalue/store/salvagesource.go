@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// This file is the side of a salvage's sources: damaged stores, and open ones. Releases up to 0.8.0 refuse its calls.
+// This file is the side of a salvage's sources: damaged stores, and open ones.
 
 const (
 	// callFragment returns a page of a fragment, and callMultiPage one of a multi shard. Both requests begin with the

@@ -1,7 +1,6 @@
 package diagnosis
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -25,7 +24,7 @@ func groupInMaintenance(d *diagnosis) {
 // address. A private network does not close the fixed port of such a container.
 func publicAddress(d *diagnosis) {
 	for name, n := range d.State.Nodes.All() {
-		isRefused := func(driver string) bool { return permit.IsPublic(d.State, n, &fsm.Template{Driver: driver}) }
+		isRefused := func(driver string) bool { return permit.IsPublic(n, &fsm.Template{Driver: driver}) }
 		if n.State != fsm.NodeStateDown && slices.ContainsFunc(n.Drivers, isRefused) {
 			d.report(name, time.Time{}, privateNodeHint, "node %s starts no instances: they would listen on a public address", name)
 		}
@@ -78,7 +77,7 @@ func (d *diagnosis) onlyPublicNodes(g *fsm.Group) (exposing []string) {
 	for name, n := range d.State.Nodes.All() {
 		switch {
 		case n.State != fsm.NodeStateReady || !g.Selects(n):
-		case g.IsExposedOn(n) || (err == nil && permit.IsPublic(d.State, n, t)):
+		case g.IsExposedOn(n) || (err == nil && permit.IsPublic(n, t)):
 			exposing = append(exposing, name)
 		default:
 			return nil
@@ -106,19 +105,14 @@ func linkMissing(d *diagnosis) {
 }
 
 // callerUnlinked reports a group that has connected to internal services that do not admit it. The group's own log may
-// show only a reset connection, and nothing during an upgrade.
+// show only a reset connection.
 func callerUnlinked(d *diagnosis) {
-	outcome := "is refused"
-	if d.State.Level() < fsm.LevelDefaults {
-		outcome = fmt.Sprintf("will be refused from feature level %d on", fsm.LevelDefaults)
-	}
-
 	for _, g := range d.groups {
 		services := d.unlinkedServices(g.Name)
 		if len(services) > 0 {
 			hint := "point the program at its own service, or add the link: paceline deploy " + g.Name + " --link " + strings.Join(services, " --link ")
-			d.report(g.Name, time.Time{}, hint, "group %s connected to the internal service %s without a link, and %s",
-				g.Name, strings.Join(services, " and "), outcome)
+			d.report(g.Name, time.Time{}, hint, "group %s connected to the internal service %s without a link, and is refused",
+				g.Name, strings.Join(services, " and "))
 		}
 	}
 }

@@ -40,13 +40,6 @@ func TestInternalServiceWithoutAPrivateNode(t *testing.T) {
 	c.expect("no_capacity db", "public_address n1", "public_address n2")
 }
 
-func TestAnUpgradedPublicNodeIsReportedBeforeTheLevelRises(t *testing.T) {
-	c := newClusterAt(t, fsm.LevelProducts)
-	c.Node(fsm.Node{Name: "n1", Traffic: "n1:7780", Version: "0.8.0", PrivateInstances: new(false)})
-	c.Node(fsm.Node{Name: "n2", Traffic: "n2:7780", Version: "0.9.0", PrivateInstances: new(false)})
-	c.expect("public_address n2")
-}
-
 func TestAnInstanceKeepsItsPublicAddressAfterItsNodeHasMoved(t *testing.T) {
 	c := newCluster(t)
 	c.Node(fsm.Node{Name: "n1", Traffic: "n1:7780", PrivateInstances: new(true)})
@@ -85,23 +78,21 @@ func TestARefusedCallerIsNamedUntilItHasALink(t *testing.T) {
 	contains(t, c.expect("caller_unlinked blog")[0].Hint, "paceline deploy blog --link db")
 }
 
-func TestAnUpgradeAnnouncesTheRefusalOfACaller(t *testing.T) {
-	for level, want := range map[int]string{fsm.LevelDefaults - 1: "will be refused from feature level 17 on", fsm.LevelDefaults: "is refused"} {
-		c := newClusterAt(t, level)
-		c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
-		c.Group("cache", &fsm.Service{Internal: &fsm.InternalListener{}})
-		c.Group("blog", nil)
+func TestARefusedCallerIsReported(t *testing.T) {
+	c := newClusterAt(t, fsm.OldestLevel)
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	c.Group("cache", &fsm.Service{Internal: &fsm.InternalListener{}})
+	c.Group("blog", nil)
 
-		for node, services := range map[string][]string{"n1": {"db"}, "n2": {"cache", "db"}} {
-			r := c.in.Reports[node]
-			r.Unlinked = map[string][]string{"blog": services}
-			c.in.Reports[node] = r
-		}
-
-		found := c.expect("caller_unlinked blog")[0]
-		contains(t, found.Message, want)
-		contains(t, found.Hint, "paceline deploy blog --link cache --link db")
+	for node, services := range map[string][]string{"n1": {"db"}, "n2": {"cache", "db"}} {
+		r := c.in.Reports[node]
+		r.Unlinked = map[string][]string{"blog": services}
+		c.in.Reports[node] = r
 	}
+
+	found := c.expect("caller_unlinked blog")[0]
+	contains(t, found.Message, "is refused")
+	contains(t, found.Hint, "paceline deploy blog --link cache --link db")
 }
 
 func TestMissingReportsOfNodesWithoutTheSharedListener(t *testing.T) {

@@ -23,7 +23,7 @@ func (d *diagnosis) damageAdvice(n *node) string {
 		return ""
 	}
 
-	if r.IsRecent(d.Now) && d.State.Level() >= fsm.LevelDefaults { // the node would report any obstacle
+	if r.IsRecent(d.Now) { // the node would report any obstacle
 		return "it is checking its files, or has just opened; keep its store directory, and check again in a few seconds"
 	}
 
@@ -31,8 +31,7 @@ func (d *diagnosis) damageAdvice(n *node) string {
 	if keyspaces := slices.Concat(last.Keyspaces, last.Multi); len(keyspaces) > 0 {
 		data = "data of keyspace " + listNames(keyspaces)
 	}
-	return "it may hold the only copy of " + data + ", so keep its store directory; start the nodes that are down, upgrade node " + n.name +
-		" if it runs 0.8.0 or older, and see docs/troubleshooting.md#a-damaged-store"
+	return "it may hold the only copy of " + data + ", so keep its store directory; start the nodes that are down, and see docs/troubleshooting.md#a-damaged-store"
 }
 
 // unavailableHint advises a recovery if no node has the stores that had some shard.

@@ -68,22 +68,16 @@ func (w *Work) Add(more Work) {
 
 // ScheduledWork has a node's troubled [Work] by kind and group, under the JSON names that every release reads.
 type ScheduledWork struct {
-	Alarms     map[string]sentWork      `json:"failingAlarms,omitempty"`
-	Messages   map[string]sentWork      `json:"messages,omitempty"`
-	Tasks      map[string]sentWork      `json:"tasks,omitempty"`
-	Closings   map[string]sentWork      `json:"closings,omitempty"`
+	Alarms   map[string]Work `json:"failingAlarms,omitempty"`
+	Messages map[string]Work `json:"messages,omitempty"`
+	Tasks    map[string]Work `json:"tasks,omitempty"`
+	Closings map[string]Work `json:"closings,omitempty"`
+	// LateAlarms repeats the Late of Alarms, because release 0.9.0 reads it only here.
 	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
 }
 
-// sentWork repeats Failing and Late as release 0.8.0 spells them for alarms and messages.
-type sentWork struct {
-	Work
-	Count     int  `json:"count,omitempty"`
-	IsAtLimit bool `json:"isAtLimit,omitempty"`
-}
-
-func (s *ScheduledWork) byKind() map[string]map[string]sentWork {
-	return map[string]map[string]sentWork{
+func (s *ScheduledWork) byKind() map[string]map[string]Work {
+	return map[string]map[string]Work{
 		durablekeys.KindAlarm: s.Alarms, durablekeys.KindMessage: s.Messages, durablekeys.KindClose: s.Closings,
 		durablekeys.KindTask: s.Tasks, durablekeys.KindResult: s.Tasks,
 	}
@@ -92,11 +86,11 @@ func (s *ScheduledWork) byKind() map[string]map[string]sentWork {
 // AddWork adds work of a group. It ignores the kinds that reach no owner.
 func (s *ScheduledWork) AddWork(group, kind string, w Work) {
 	if s.Alarms == nil {
-		*s = ScheduledWork{map[string]sentWork{}, map[string]sentWork{}, map[string]sentWork{}, map[string]sentWork{}, map[string]time.Duration{}}
+		*s = ScheduledWork{map[string]Work{}, map[string]Work{}, map[string]Work{}, map[string]Work{}, map[string]time.Duration{}}
 	}
 	if byGroup := s.byKind()[kind]; byGroup != nil {
-		w.Add(byGroup[group].Work)
-		byGroup[group] = sentWork{Work: w, Count: w.Failing, IsAtLimit: w.Late > 0}
+		w.Add(byGroup[group])
+		byGroup[group] = w
 	}
 	if kind == durablekeys.KindAlarm {
 		s.LateAlarms[group] = w.Late
@@ -104,17 +98,7 @@ func (s *ScheduledWork) AddWork(group, kind string, w Work) {
 }
 
 // WorkOf returns a group's work of a kind.
-func (s *ScheduledWork) WorkOf(group, kind string) Work {
-	w := s.byKind()[kind][group]
-	w.Failing = max(w.Failing, w.Count)
-	if kind == durablekeys.KindAlarm {
-		w.Late = s.LateAlarms[group]
-	}
-	if w.IsAtLimit {
-		w.Late = max(w.Late, time.Nanosecond)
-	}
-	return w.Work
-}
+func (s *ScheduledWork) WorkOf(group, kind string) Work { return s.byKind()[kind][group] }
 
 // SumWork adds up the nodes' reports. Two nodes may report work whose shard has moved between them, so Failing is the least
 // that the reports prove.

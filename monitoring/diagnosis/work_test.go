@@ -55,11 +55,11 @@ func TestEveryKindOfWorkHasItsFindings(t *testing.T) {
 	}
 }
 
-// releasedReport is the scheduled work in a report of release 0.8.0.
+// releasedReport is the scheduled work in a report of release 0.9.0, without the fields that it sends only for 0.8.0.
 const releasedReport = `{
-	"failingAlarms": {"lots": {"count": 3, "timedOut": 1, "moved": 2, "since": "2027-01-01T00:00:00Z", "keys": ["YQ=="]}},
+	"failingAlarms": {"lots": {"failing": 3, "late": 20000000000, "timedOut": 1, "moved": 2, "since": "2027-01-01T00:00:00Z", "keys": ["YQ=="]}},
 	"lateAlarms": {"lots": 20000000000},
-	"messages": {"lots": {"failing": 4, "delay": 30000000000, "isAtLimit": true, "examples": [
+	"messages": {"lots": {"failing": 4, "delay": 30000000000, "late": 1, "examples": [
 		{"from": "YQ==", "to": "Yg==", "due": "2027-01-01T00:00:00Z", "failures": 5, "error": "status 500", "nextTry": "2027-01-01T00:00:00Z"}]}},
 	"tasks": {"lots": {"failing": 5, "unhandled": 6, "keys": ["YQ=="], "late": 40000000000}},
 	"closings": {"lots": {"failing": 7, "unhandled": 8, "keys": ["YQ=="]}}

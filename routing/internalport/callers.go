@@ -40,26 +40,20 @@ type Callers struct {
 	// lookups has an element for each search.
 	lookups chan struct{}
 
-	mu       sync.Mutex
-	refusals map[missingLink]refusal
+	mu sync.Mutex
+	// refusals says when each missing link was last noticed.
+	refusals map[missingLink]time.Time
 }
 
 // missingLink is a group that has connected to a service without a link.
 type missingLink struct{ group, service string }
 
-// refusal says when a missing link was last noticed, and which release the group had then.
-type refusal struct {
-	at      time.Time
-	release fsm.Release
-}
-
 // NewCallers returns the check of a node.
 func NewCallers(cfg CallersConfig) *Callers {
-	return &Callers{cfg: cfg, lookups: make(chan struct{}, maxLookups), refusals: map[missingLink]refusal{}}
+	return &Callers{cfg: cfg, lookups: make(chan struct{}, maxLookups), refusals: map[missingLink]time.Time{}}
 }
 
 // Refused returns the group of the instance that has connected to an internal service if that refuses it, or else "".
-// Below [fsm.LevelDefaults] it only reports the group, so that its link can be added before the level rises.
 func (c *Callers) Refused(ctx context.Context, service string, from, to netip.AddrPort) (group string) {
 	id := c.lookUp(ctx, func(ctx context.Context) string {
 		if own := c.findOwn(ctx, service, from, to); own != "" {
@@ -71,19 +65,14 @@ func (c *Callers) Refused(ctx context.Context, service string, from, to netip.Ad
 		return ""
 	}
 
-	s := c.cfg.State()
-	group = s.RefusedGroup(service, id)
+	group = c.cfg.State().RefusedGroup(service, id)
 	if group == "" {
 		return ""
 	}
 
-	isEnforced := s.Level() >= fsm.LevelDefaults
-	if c.remember(s, missingLink{group: group, service: service}) {
+	if c.remember(missingLink{group: group, service: service}) {
 		c.cfg.Log.Warn("an instance connected to an internal service without a link", "group", group, "instance", id, "service", service,
-			"refused", isEnforced, "fix", "point the program at its own service, or run: paceline deploy "+group+" --link "+service)
-	}
-	if !isEnforced {
-		return ""
+			"fix", "point the program at its own service, or run: paceline deploy "+group+" --link "+service)
 	}
 	return group
 }
@@ -125,7 +114,7 @@ func (c *Callers) findOwn(ctx context.Context, service string, from, to netip.Ad
 }
 
 // remember notes a refusal, and reports whether it is new.
-func (c *Callers) remember(s *fsm.State, link missingLink) (isNew bool) {
+func (c *Callers) remember(link missingLink) (isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -133,22 +122,18 @@ func (c *Callers) remember(s *fsm.State, link missingLink) (isNew bool) {
 	if !isKnown && len(c.refusals) >= maxRefusals {
 		return false
 	}
-	c.refusals[link] = refusal{at: time.Now(), release: releaseOf(s, link.group)}
+	c.refusals[link] = time.Now()
 	return !isKnown
 }
 
 // Refusals forgets the old refusals, and returns the services of the others by group.
-//
-// Below [fsm.LevelDefaults], one stays until its group is deployed again: an admitted pool may never connect a second time.
 func (c *Callers) Refusals() map[string][]string {
-	s := c.cfg.State()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	services := map[string][]string{}
-	for link, r := range c.refusals {
-		isPending := s.Level() < fsm.LevelDefaults && r.release == releaseOf(s, link.group)
-		if !isPending && time.Since(r.at) >= refusalLife {
+	for link, at := range c.refusals {
+		if time.Since(at) >= refusalLife {
 			delete(c.refusals, link)
 			continue
 		}
@@ -157,13 +142,4 @@ func (c *Callers) Refusals() map[string][]string {
 		slices.Sort(services[link.group])
 	}
 	return services
-}
-
-// releaseOf returns what a group launches, or the zero value if there is no such group.
-func releaseOf(s *fsm.State, group string) fsm.Release {
-	g, exists := s.Groups.Get(group)
-	if !exists {
-		return fsm.Release{}
-	}
-	return g.Release()
 }

@@ -31,9 +31,9 @@ func (d oneCaller) FindCaller(context.Context, netip.AddrPort, netip.AddrPort, f
 }
 
 // withCallers has the internal service store-db, which shop links. Each group has the instance GROUP-1.
-func withCallers(level int) *fsmtest.Cluster {
+func withCallers() *fsmtest.Cluster {
 	c := fsmtest.New()
-	c.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: level})
+	c.Must(fsm.InitCluster{ID: "c1"}, fsm.RaiseLevel{To: fsm.OldestLevel})
 	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}, PrivateInstances: new(true)}})
 	c.Template()
 
@@ -71,7 +71,6 @@ func refusedByDB(t *testing.T, c *internalport.Callers) (group string) {
 func TestWhomAServiceRefuses(t *testing.T) {
 	for name, c := range map[string]struct {
 		own, neighbors string
-		isUpgrading    bool
 		want           string
 	}{
 		"its own group":              {own: "store-db-1"},
@@ -85,14 +84,8 @@ func TestWhomAServiceRefuses(t *testing.T) {
 		"another project":            {own: "docs-wiki-1", want: "docs-wiki"},
 		"a neighbor's, with no link": {neighbors: "blog-1", want: "blog"},
 		"a neighbor's, with a link":  {neighbors: "shop-1"},
-		"no link, in an upgrade":     {own: "blog-1", isUpgrading: true},
 	} {
-		level := fsm.LevelDefaults
-		if c.isUpgrading {
-			level--
-		}
-
-		callers := newCallers(withCallers(level), c.own, func(context.Context) string { return c.neighbors })
+		callers := newCallers(withCallers(), c.own, func(context.Context) string { return c.neighbors })
 		if got := refusedByDB(t, callers); got != c.want {
 			t.Errorf("%s: refused %q, want %q", name, got, c.want)
 		}
@@ -106,7 +99,7 @@ func TestACallerIsAdmittedWhenTheSearchTakesTooLong(t *testing.T) {
 			return ""
 		}
 
-		callers, began := newCallers(withCallers(fsm.NewestLevel), "", frozen), time.Now()
+		callers, began := newCallers(withCallers(), "", frozen), time.Now()
 		if got := refusedByDB(t, callers); got != "" || time.Since(began) != time.Second {
 			t.Errorf("refused %q after %s", got, time.Since(began))
 		}
@@ -115,7 +108,7 @@ func TestACallerIsAdmittedWhenTheSearchTakesTooLong(t *testing.T) {
 
 func TestARefusalIsReportedForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		callers := newCallers(withCallers(fsm.NewestLevel), "blog-1", nil)
+		callers := newCallers(withCallers(), "blog-1", nil)
 		refusedByDB(t, callers)
 
 		synctest.Sleep(9 * time.Minute)
@@ -130,25 +123,6 @@ func TestARefusalIsReportedForAWhile(t *testing.T) {
 	})
 }
 
-func TestAnUpgradeReportsACallerUntilItIsDeployedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := withCallers(fsm.LevelDefaults - 1)
-		callers := newCallers(c, "blog-1", nil)
-		refused := refusedByDB(t, callers)
-
-		synctest.Sleep(48 * time.Hour)
-		if got := callers.Refusals(); refused != "" || !slices.Equal(got["blog"], []string{"store-db"}) {
-			t.Errorf("refused %q, and reports %v", refused, got)
-		}
-
-		c.Must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Args: []string{"fixed"}}})
-		c.Must(fsm.PutGroup{Group: fsm.Group{Name: "blog", Template: "web", Version: 2, MaxSize: 1}})
-		if got := callers.Refusals(); len(got) > 0 {
-			t.Errorf("still reports %v", got)
-		}
-	})
-}
-
 func TestLookupsDoNotPileUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waiting atomic.Int64
@@ -157,7 +131,7 @@ func TestLookupsDoNotPileUp(t *testing.T) {
 			<-ctx.Done()
 			return "blog-1"
 		}
-		callers := newCallers(withCallers(fsm.NewestLevel), "", slow)
+		callers := newCallers(withCallers(), "", slow)
 
 		var wg sync.WaitGroup
 		for range 1000 {
@@ -184,7 +158,7 @@ func TestRelaysUseTheirOwnAddressWhereItIsOpen(t *testing.T) {
 		addr:             {internalLoopback: "lo", addr: "lo"},
 		internalLoopback: {internalLoopback: "lo"},
 	} {
-		ports := newPorts("n1", &linkedCluster{Cluster: withCallers(fsm.NewestLevel)}, &bridgeHost{bridges: open})
+		ports := newPorts("n1", &linkedCluster{Cluster: withCallers()}, &bridgeHost{bridges: open})
 		if got := ports.Address(t.Context(), dbPort); got != netip.AddrPortFrom(want, dbPort).String() {
 			t.Errorf("got %s, want %s", got, want)
 		}

@@ -10,19 +10,17 @@ import (
 
 func TestLoopbackAddressesOfOtherNodesAreOmitted(t *testing.T) {
 	for name, c := range map[string]struct {
-		level                int
 		group, node, address string
 		isKept               bool
 	}{
-		"another node's loopback": {fsm.LevelDefaults, "rooms", "n2", "127.0.0.1:20000", false},
-		"its own loopback":        {fsm.LevelDefaults, "rooms", "n1", "127.0.0.1:20000", true},
-		"an older instance":       {fsm.LevelDefaults, "rooms", "n2", "10.0.0.2:20000", true},
-		"no turns":                {fsm.LevelDefaults, "web", "n2", "127.0.0.1:20000", true},
-		"before the level rises":  {fsm.LevelProducts, "rooms", "n2", "127.0.0.1:20000", true},
+		"another node's loopback": {"rooms", "n2", "127.0.0.1:20000", false},
+		"its own loopback":        {"rooms", "n1", "127.0.0.1:20000", true},
+		"an older instance":       {"rooms", "n2", "10.0.0.2:20000", true},
+		"no turns":                {"web", "n2", "127.0.0.1:20000", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster := fsmtest.New()
-			cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: c.level})
+			cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.OldestLevel})
 			cluster.Node(fsm.Node{Name: c.node})
 			cluster.Group("web", &fsm.Service{})
 			cluster.GroupWithTurns("rooms")

@@ -23,9 +23,9 @@ type NodeDialer interface {
 	Watch(node string) (isCut func() bool)
 }
 
-// isBehindNode reports whether new connections to the instance go through its node. The level can rise during its life.
+// isBehindNode reports whether new connections to the instance go through its node.
 func (i *instance) isBehindNode() bool {
-	return i.hasTurns && i.cfg.Nodes != nil && i.node != i.cfg.Node && i.cfg.Cluster.State().RoutesTurnsThroughNodes()
+	return i.hasTurns && i.cfg.Nodes != nil && i.node != i.cfg.Node
 }
 
 // dialOnce opens a connection to one of the instance's addresses.

@@ -51,9 +51,6 @@ func (c *cookieSpec) isBarePrefix(path []byte) bool {
 	return !c.covers(path) && string(path) == strings.TrimRight(c.path, "/")
 }
 
-// hasNewCookies reports whether every node reads NAME.sticky and the proof in a stamp. Release 0.8.0 reads neither.
-func (e *env) hasNewCookies() bool { return e.cfg.Cluster.State().Level() >= fsm.LevelDefaults }
-
 // setCookies adds the session's cookies to a response if any are due. This is the only place that sets them.
 func (s *sessionState) setCookies(resp *http1.Response) {
 	if !s.known && s.id == "" && !s.hasPending {
@@ -118,8 +115,7 @@ func (s *sessionState) offer(resp *http1.Response) cookieOffer {
 // needsStickyName reports whether the program uses the plain name, or may do so. It is too late to leave a custom name
 // only when a response sets it: PHP would adopt the ticket as its own session ID, and set nothing.
 func (s *sessionState) needsStickyName(own programCookie) bool {
-	mayUseName := s.k.t.cookie.isCustom || s.hasOwnCookie
-	return own.value != "" || (mayUseName && s.k.p.hasNewCookies())
+	return own.value != "" || s.k.t.cookie.isCustom || s.hasOwnCookie
 }
 
 // addTicket sets a sticky session's cookie, unless the program deletes it in this response. A ticket that leaves the

@@ -85,7 +85,7 @@ func (s *sessionState) checkID() bool {
 		return false
 	case keys != nil && keys.IsProof(group, s.id, s.stamp.proof):
 		return true
-	case keys == nil || !s.k.p.hasNewCookies():
+	case keys == nil:
 		s.isUnchecked = true
 		return true
 	case s.mayPredateSigning():
@@ -150,7 +150,7 @@ func (s *sessionState) renewedStamp(id string) stamp {
 	p, renewed := s.k.p, s.stamp
 	renewed.expires = p.unix() + s.ttl()
 
-	if keys := p.sessionKeys(); keys != nil && !s.isUnchecked && p.hasNewCookies() {
+	if keys := p.sessionKeys(); keys != nil && !s.isUnchecked {
 		renewed.proof = keys.Proof(s.k.t.group, id)
 	}
 	return renewed

@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,6 +18,13 @@ func (s *sessionSite) withCookie(name, value string) *visitor {
 	v := s.visitor()
 	v.cookies[name] = &http.Cookie{Value: value, Expires: s.Now().Add(100 * lifeTTL)}
 	return v
+}
+
+// withPlainTicket returns a visitor and its session, whose sticky cookie has the plain name, as releases up to 0.8.0 set it.
+func (s *sessionSite) withPlainTicket(name string) (v *visitor, id string) {
+	first := s.visitor()
+	id = first.get()
+	return s.withCookie(name, first.cookies[name+".sticky"].Value), id
 }
 
 func TestNoClientChoosesItsID(t *testing.T) {
@@ -131,9 +139,6 @@ func TestUnsignedIDsSurviveTheUpgrade(t *testing.T) {
 	s.script("b", respondsAsAsked)
 	s.putData("cart", 10*lifeTTL)
 	anna := s.withCookie("paceline", "anna")
-	if id, stamp := anna.get(), anna.cookies["paceline.expires"].Value; id != "anna" || strings.Contains(stamp, ".") {
-		t.Fatalf("at level 16 the session is %s, with the stamp %s", id, stamp)
-	}
 
 	s.pass(time.Minute)
 	s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
@@ -174,8 +179,8 @@ func TestAnUnsignedIDSurvivesAStreamAcrossTheUpgrade(t *testing.T) {
 		s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyHash})
 		s.script("b", respondsAsAsked)
 		v := s.withCookie("paceline", c.id)
-		if c.isStream {
-			v.get("X-Respond: Content-Type: text/event-stream")
+		if c.isStream { // the stamp of level 16 has no proof
+			v.cookies["paceline.expires"] = &http.Cookie{Value: fmt.Sprint(s.Now().Add(lifeTTL).Unix(), "s")}
 		}
 		for _, cookie := range v.cookies {
 			cookie.Expires = s.Now().Add(100 * day)
@@ -239,12 +244,10 @@ func TestDeletingARenamedStickyCookieEndsTheSession(t *testing.T) {
 		pagesBefore int
 		deleted     string
 	}{{0, "till"}, {0, "till.sticky"}, {1, "till.sticky"}} {
-		s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+		s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
 		s.script("b", respondsAsAsked)
-		v := s.visitor()
-		id := v.get()
+		v, id := s.withPlainTicket("till")
 
-		s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
 		for range c.pagesBefore {
 			v.get()
 		}
@@ -302,15 +305,10 @@ func TestAStickyCookieLeavesTheProgramsCookieAlone(t *testing.T) {
 }
 
 func TestAStickyCookieIsRenamedAfterTheUpgrade(t *testing.T) {
-	s := newSessionSiteAt(t, fsm.LevelProducts, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+	s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
 	s.script("b", respondsAsAsked)
-	v := s.visitor()
-	id := v.get()
-	if len(v.cookies) != 1 || v.cookies["till"] == nil {
-		t.Fatalf("at level 16 the cookies are %v", v.cookies)
-	}
+	v, id := s.withPlainTicket("till")
 
-	s.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
 	got := v.get()
 	delete(v.cookies, "till")
 	if got != id || v.get() != id {

@@ -40,14 +40,12 @@ func (w *worker) withToken(s driver.Spec) driver.Spec {
 	return s
 }
 
-// withTurnSecret gives an instance with turns their secret, in place of any variable of that name. Below
-// [fsm.LevelDefaults] it gives none, because the program would refuse the turns of a node of release 0.8.0.
+// withTurnSecret gives an instance with turns their secret, in place of any variable of that name.
 //
 // The secret comes from the state, as the proxies' does, and not from w.token, whose claim may have lost to an earlier one.
 func (w *worker) withTurnSecret(s driver.Spec, row *fsm.Instance) driver.Spec {
-	state := w.agent.cfg.Cluster.State()
-	secret := state.TurnSecretOf(row)
-	if secret == "" || state.Level() < fsm.LevelDefaults {
+	secret := w.agent.cfg.Cluster.State().TurnSecretOf(row)
+	if secret == "" {
 		return s
 	}
 

@@ -49,17 +49,15 @@ func TestATemplatesTokenStays(t *testing.T) {
 
 func TestWhoGetsATurnSecretAndLoopback(t *testing.T) {
 	for name, c := range map[string]struct {
-		level             int
 		hasTurns, getsOne bool
 		environment       map[string]string
 	}{
-		"turns":                     {level: fsm.LevelDefaults, hasTurns: true, getsOne: true},
-		"a template that sets one":  {level: fsm.LevelDefaults, hasTurns: true, getsOne: true, environment: map[string]string{durablekeys.TurnSecretVariable: "mine"}},
-		"no turns":                  {level: fsm.LevelDefaults},
-		"nodes that send no secret": {level: fsm.LevelDefaults - 1, hasTurns: true},
+		"turns":                    {hasTurns: true, getsOne: true},
+		"a template that sets one": {hasTurns: true, getsOne: true, environment: map[string]string{durablekeys.TurnSecretVariable: "mine"}},
+		"no turns":                 {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbleAt(t, c.level, nil, func(w *world) {
+			inBubbleAt(t, fsm.OldestLevel, nil, func(w *world) {
 				w.stop()
 				w.internalPorts = &internalPorts{}
 				w.start()

@@ -190,7 +190,7 @@ func (w *worker) launch(ctx context.Context) (driver.Status, error) {
 	if !ok {
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not available on node %s", w.agent.cfg.Node)
 	}
-	if w.agent.cfg.IsPublic && t.Driver != fsm.DriverWebhook { // a leader of 0.8.0 places instances here
+	if w.agent.cfg.IsPublic && t.Driver != fsm.DriverWebhook { // it may have been placed before the node got that address
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "would start it on a public address; it needs %s", permit.PrivateFlags)
 	}
 

@@ -99,7 +99,7 @@ func Drops(before *fsm.State, i *fsm.PlanItem) (fields []string) {
 	}
 
 	if running, err := before.TemplateAt(old.Template, old.Version); err == nil {
-		fields = append(fields, TemplateDrops(running, i.GroupTemplate())...)
+		fields = append(fields, templateDrops(running, i.GroupTemplate())...)
 	}
 	return fields
 }
@@ -119,8 +119,8 @@ func isLeftOver(s *fsm.State, secret string) bool {
 	return false
 }
 
-// TemplateDrops returns the part of [Drops] that a group loses by changing from one template version to another.
-func TemplateDrops(running, next *fsm.Template) (fields []string) {
+// templateDrops returns the part of [Drops] that a group loses by changing from one template version to another.
+func templateDrops(running, next *fsm.Template) (fields []string) {
 	for _, name := range slices.Sorted(maps.Keys(running.Environment)) {
 		_, isVariable := next.Environment[name]
 		_, isSecret := next.Secrets[name]

@@ -13,8 +13,8 @@ import (
 // turns while children and instances are replaced, and a replay may begin before there is an instance.
 func newTurnSecret() string { return fsm.TurnSecret([]byte(rand.Text())) }
 
-// checkTurns guards a relay with its instance's secret, which is empty without turns and below
-// [fsm.LevelDefaults]. A turn that passes gets the children's secret instead.
+// checkTurns guards a relay with its instance's secret, which is empty without turns.
+// A turn that passes gets the children's secret instead.
 func checkTurns(secret, childSecret string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		given := r.Header.Get(durablekeys.TurnSecretHeader)

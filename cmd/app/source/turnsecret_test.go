@@ -17,7 +17,7 @@ func TestTheRelayChecksAndReplacesTheSecret(t *testing.T) {
 		"no secret":                 {"right", http.MethodPost, "", "refused"},
 		"a stream":                  {"right", http.MethodGet, "", ""},
 		"a GET with a secret":       {"right", http.MethodGet, "wrong", "wrong"},
-		"a turn below level 17":     {"", http.MethodPost, "any", "the child's"},
+		"an instance without one":   {"", http.MethodPost, "any", "the child's"},
 		"a client's POST, no turns": {"", http.MethodPost, "", ""},
 	} {
 		got := "refused"

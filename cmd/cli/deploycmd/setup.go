@@ -183,7 +183,7 @@ func (s *setup) read(ctx context.Context) error {
 	nodes, _ := command.AllPages(ctx, s.c.ListNodes) // without them, the shared port serves
 	nodes = slices.DeleteFunc(nodes, func(n fsm.Node) bool { return n.Traffic == "" })
 	lacksWebPort := func(n fsm.Node) bool { return !strings.HasSuffix(n.HTTP, fmt.Sprint(":", webPort)) }
-	s.hasWebPort = status.FeatureLevel >= fsm.LevelDefaults && len(nodes) > 0 && !slices.ContainsFunc(nodes, lacksWebPort)
+	s.hasWebPort = len(nodes) > 0 && !slices.ContainsFunc(nodes, lacksWebPort)
 
 	if hasOnlyDockerfile(s.dir) {
 		if err := s.draftProject(ctx); err != nil {

@@ -67,7 +67,7 @@ func checkInterpreters(ctx context.Context, out *output.Printer, c *client.Clien
 
 	found, err := c.Interpreters(ctx, client.Once())
 	if err != nil {
-		return nil //nolint:nilerr // a node of an earlier release lacks the route, and a failed launch names the interpreter too
+		return nil //nolint:nilerr // a failed launch names the interpreter too
 	}
 	nodes, _ := command.AllPages(ctx, c.ListNodes) // without them, nothing is refused
 	nodes = slices.DeleteFunc(nodes, func(n fsm.Node) bool { return !slices.Contains(n.Drivers, "process") })

@@ -158,11 +158,6 @@ func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.Apply
 	if err != nil {
 		return nil, err
 	}
-	if f.isFolder {
-		if err := f.fleet.completeDrops(ctx, c, plan); err != nil {
-			return nil, err
-		}
-	}
 	return plan, f.fleet.checkBlanks(plan)
 }
 

@@ -39,7 +39,7 @@ var (
 
 // Calls about load and traffic.
 var (
-	// callSamples returns a node's recent measurements, packed or as JSON, as the request specifies.
+	// callSamples returns a node's recent measurements, as packed samples.
 	callSamples = rpc.Call[samplesRequest, []byte]{Name: "samples"}
 	// callDemand returns a proxy's requests of the last second, as packed samples.
 	callDemand = rpc.Call[struct{}, []byte]{Name: "demand"}

@@ -21,7 +21,7 @@ const (
 type logsRequest struct {
 	Instance string           `json:"instance"`
 	Query    httpapi.LogQuery `json:"query"`
-	// Masked is omitted by nodes of 0.8.0, whose clients may be saving a run's output as a dump.
+	// Masked is the opposite of Query.Unmasked, which is not encoded.
 	Masked bool `json:"masked,omitempty"`
 }
 

@@ -217,11 +217,11 @@ func (p *Ports) checkPorts(ctx context.Context, r reservations, g *fsm.Group) er
 	return nil
 }
 
-// isLent reports whether a node's HTTP listener serves a port of a service. Nodes before [fsm.LevelDefaults] keep that port to themselves.
+// isLent reports whether a node's HTTP listener serves a port of a service.
 func isLent(s *fsm.State, node string, service *fsm.Service, port int) bool {
 	n, exists := s.Nodes.Get(node)
 	isHTTP := func(l fsm.Listener) bool { return l.Port == port && l.Protocol != fsm.ProtocolTCP }
-	return exists && s.Level() >= fsm.LevelDefaults && strings.HasSuffix(n.HTTP, ":"+strconv.Itoa(port)) && slices.ContainsFunc(service.Listeners, isHTTP)
+	return exists && strings.HasSuffix(n.HTTP, ":"+strconv.Itoa(port)) && slices.ContainsFunc(service.Listeners, isHTTP)
 }
 
 // checkInternalPort refuses an internal service on a port that a node uses itself, unless the group has that port

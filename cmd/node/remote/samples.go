@@ -9,8 +9,6 @@ import (
 
 type samplesRequest struct {
 	Within time.Duration `json:"within"`
-	// Packed asks for [scaling.PackSamples] in the place of JSON. It is always set, because a node of 0.8.0 still reads it.
-	Packed bool `json:"packed,omitempty"`
 }
 
 // Samples collects the recent measurements of all nodes for the leader's autoscaler.
@@ -28,7 +26,7 @@ func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
 
 // Collect implements [scaling.Collector]. If some nodes fail, it returns the samples of the others, with an error.
 func (s *Samples) Collect(ctx context.Context, within time.Duration) (all []scaling.MetricSample, err error) {
-	err = callSamples.AskAll(ctx, s.cluster, samplesRequest{Within: within, Packed: true}, func(_ string, response []byte) (err error) {
+	err = callSamples.AskAll(ctx, s.cluster, samplesRequest{Within: within}, func(_ string, response []byte) (err error) {
 		all, err = scaling.UnpackSamples(all, response)
 		return err
 	})

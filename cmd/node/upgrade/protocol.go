@@ -83,7 +83,8 @@ type report struct {
 	Usage oldproxy.Usage `json:"usage"`
 	// Access is that of its frozen state, by group.
 	Access map[string]oldproxy.Access `json:"access"`
-	// RoutesThroughNodes is set if it reaches instances with turns through their nodes. A proxy of 0.8.0 dials them directly.
+	// RoutesThroughNodes is set if it reaches instances with turns through their nodes. A proxy of 0.8.0 dials them directly,
+	// and can outlast two upgrades in a row.
 	RoutesThroughNodes bool `json:"routesThroughNodes,omitempty"`
 	// Seen is the digest of the last endpoints that it has got.
 	Seen uint64 `json:"seen"`

@@ -71,8 +71,7 @@ func (r *retiree) keepReporting(ctx context.Context) {
 	defer func() { _, _ = r.report(report{IsLast: true}) }() // without it, the node forgets the proxy a little later
 
 	for present := time.Now(); ; {
-		routesThroughNodes := r.node.Cluster().State().RoutesTurnsThroughNodes()
-		answer, err := r.report(report{Usage: r.usage(), Access: access, RoutesThroughNodes: routesThroughNodes, Seen: seen})
+		answer, err := r.report(report{Usage: r.usage(), Access: access, RoutesThroughNodes: true, Seen: seen})
 		r.node.Proxy().FollowLosses(answer.Suspects)
 		if answer.Endpoints != nil {
 			r.node.Proxy().Follow(answer.Endpoints, answer.Restricted)

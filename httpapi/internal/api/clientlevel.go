@@ -21,17 +21,3 @@ func clientLevel(h http.Header) (int, error) {
 	}
 	return level, nil
 }
-
-// CanReview reports whether the client shows dangerous changes to its user. An older CLI sends the hash of every plan
-// without asking, so its hash confirms nothing.
-func (c *Call) CanReview() (bool, error) {
-	level, err := clientLevel(c.gin.Request.Header)
-	return level == 0 || level >= fsm.LevelDefaults, err
-}
-
-// ExpectsUnmaskedRuns reports whether the client predates masked logs. Its "run" cannot ask for the exact
-// output, and would save a masked dump without notice.
-func ExpectsUnmaskedRuns(c *Call) bool {
-	level, _ := clientLevel(c.gin.Request.Header) // a malformed header gives 0
-	return level != 0 && level < fsm.LevelDefaults
-}

@@ -58,8 +58,7 @@ func (h *Handlers) ClusterStatus(c *api.Call) (*fsm.State, client.ClusterStatus,
 	st := h.deps.Status()
 	st.ID = cmp.Or(st.ID, s.ClusterID())
 	st.Name = s.ClusterName()
-	_, isSecured := s.NewestKey()
-	st.AcceptsSecretValues = isSecured && s.Level() >= fsm.LevelDefaults
+	_, st.AcceptsSecretValues = s.NewestKey()
 	if st.Members == nil {
 		st.Members = []client.Member{}
 	}

@@ -71,18 +71,11 @@ func (h *Handlers) applyDescriptions(c *api.Call) error {
 	if err != nil {
 		return err
 	}
-	canReview, err := c.CanReview()
-	if err != nil {
-		return err
-	}
 
 	for range limits.ReplaceAttempts {
 		b := asked
 		if err := h.draft(c, &b); err != nil {
 			return err
-		}
-		if b.Request.Plan != "" && !canReview {
-			return b.applyIfHarmless(c)
 		}
 		if b.Request.Plan != "" {
 			return b.apply(c)
@@ -103,30 +96,6 @@ func (b *batch) apply(c *api.Call) error {
 	}
 	plan, _ := res.Value.(*fsm.Plan) // a repeated request has none
 	return c.JSON(http.StatusOK, b.withNotes(before, cmp.Or(plan, &fsm.Plan{Hash: b.Request.Plan})))
-}
-
-// applyIfHarmless applies a request whose client has not shown its plan's dangers to anybody, unless there are some.
-func (b *batch) applyIfHarmless(c *api.Call) error {
-	if b.State.Requests.Has(fsm.RequestIDFrom(c.Ctx)) { // the log repeats its first response
-		return b.apply(c)
-	}
-
-	plan, err := b.Command.Preview(b.State, c.Caller.Actor())
-	if err != nil {
-		c.Note(err)
-		return b.locate(err)
-	}
-
-	b.noteReviews(plan)
-	for _, item := range plan.Items {
-		if dangers := deploy.Dangers(item); len(dangers) > 0 {
-			err := fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", deploy.Describe(item.Ref, dangers)).
-				WithHint("this client is too old to confirm that change; upgrade it")
-			c.Note(err)
-			return err
-		}
-	}
-	return b.apply(c)
 }
 
 // noteReviews adds to a previewed plan what its groups lose, and why its items need confirmation.

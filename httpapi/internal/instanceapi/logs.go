@@ -63,7 +63,7 @@ func isUnmasked(c *api.Call, r *fsm.Run) (bool, error) {
 		return false, fsm.Errorf(fsm.Forbidden, "instance", c.Param("instance"), "shows unmasked output only to the token that has started it as a one-off run").
 			WithHint("omit the header %s", client.HeaderUnmasked)
 	}
-	return isAllowed && (asks || api.ExpectsUnmaskedRuns(c)), nil
+	return asks, nil
 }
 
 // setLogHeaders sets the headers of a response that begins with a chunk.

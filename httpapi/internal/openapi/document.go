@@ -150,9 +150,6 @@ func headerParams(r *api.Route) []*huma.Param {
 	if r.Revalidates() {
 		list = add(list, "If-None-Match", "Respond with 304 if the resource still has this ETag.")
 	}
-	if r.ID == "apply" {
-		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. Below 17, a plan's hash confirms no dangerous change.")
-	}
 	if r.ID == "list-events" || r.Service {
 		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. From 13 on, stream.stale is an event, and not a comment.")
 	}

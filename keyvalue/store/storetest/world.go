@@ -354,7 +354,7 @@ type Disk struct {
 	OpenLog func() (store.Log, error)
 	// Directory, if set, holds the files of that log.
 	Directory store.Directory
-	// Refuses, if set, reports whether the node lacks a method, as an older release does.
+	// Refuses, if set, reports whether the node refuses a call of a method.
 	Refuses func(method string) bool
 
 	mu      sync.Mutex

@@ -43,7 +43,7 @@ func Unlaunchable(s *fsm.State, g *fsm.Group, t *fsm.Template) (why, remedy stri
 			continue
 		}
 
-		r, refuses := refusesIn(s, n, t)
+		r, refuses := refusesLaunch(n, t)
 		if !refuses {
 			return "", ""
 		}
@@ -68,12 +68,12 @@ func RefusesGroup(s *fsm.State, n *fsm.Node, group string) (r Refusal, refuses b
 	if err != nil {
 		return Refusal{}, false
 	}
-	return refusesIn(s, n, t)
+	return refusesLaunch(n, t)
 }
 
-// refusesIn is [Refuses] with the rule of [IsPublic], which depends on the cluster's level.
-func refusesIn(s *fsm.State, n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
-	if IsPublic(s, n, t) {
+// refusesLaunch is [Refuses] with the rule of [IsPublic].
+func refusesLaunch(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
+	if IsPublic(n, t) {
 		return Refusal{"would start instances on a public address", PrivateFlags}, true
 	}
 	return Refuses(n, t)
@@ -98,20 +98,10 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 }
 
 // IsPublic reports whether a node is known to refuse a template because its instances would listen on a public address.
-// Nodes of 0.8.0 start them, so below [fsm.LevelDefaults] the node's version decides. The webhook driver's machines have their own addresses.
-func IsPublic(s *fsm.State, n *fsm.Node, t *fsm.Template) bool {
+// The webhook driver's machines have their own addresses.
+func IsPublic(n *fsm.Node, t *fsm.Template) bool {
 	hasPublicAddress := n.PrivateInstances != nil && !*n.PrivateInstances
-	if !hasPublicAddress || t.Driver == fsm.DriverWebhook {
-		return false
-	}
-	return s.Level() >= fsm.LevelDefaults || isUpgraded(n)
-}
-
-// isUpgraded reports whether a node is known to run 0.9 or later. A build without a version number may be older.
-func isUpgraded(n *fsm.Node) bool {
-	var major, minor int
-	_, err := fmt.Sscanf(strings.TrimPrefix(n.Version, "v"), "%d.%d", &major, &minor)
-	return err == nil && (major > 0 || minor >= 9)
+	return hasPublicAddress && t.Driver != fsm.DriverWebhook
 }
 
 func driverFlags(driver string) string {

@@ -58,38 +58,21 @@ func TestAPublicNodeRefusesAllButMachines(t *testing.T) {
 	for name, c := range map[string]struct {
 		isPrivate *bool
 		driver    string
-		level     int
 		want      bool
 	}{
-		"a process":        {new(false), "process", fsm.LevelDefaults, true},
-		"a container":      {new(false), fsm.DriverDocker, fsm.LevelDefaults, true},
-		"a machine":        {new(false), fsm.DriverWebhook, fsm.LevelDefaults, false},
-		"a private node":   {new(true), "process", fsm.LevelDefaults, false},
-		"not yet reported": {nil, "process", fsm.LevelDefaults, false},
-		"it may run 0.8.0": {new(false), "process", fsm.LevelProducts, false},
+		"a process":        {new(false), "process", true},
+		"a container":      {new(false), fsm.DriverDocker, true},
+		"a machine":        {new(false), fsm.DriverWebhook, false},
+		"a private node":   {new(true), "process", false},
+		"not yet reported": {nil, "process", false},
 	} {
 		cluster := fsmtest.New()
-		cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: c.level})
+		cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.OldestLevel})
 		cluster.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{c.driver}, PrivateInstances: c.isPrivate}})
 
 		_, remedy := permit.Unlaunchable(cluster.State(), &fsm.Group{Name: "web"}, &fsm.Template{Driver: c.driver})
 		if strings.Contains(remedy, "paceline network setup") != c.want {
 			t.Errorf("%s: got %q, want a refusal: %t", name, remedy, c.want)
-		}
-	}
-}
-
-func TestAnUpgradedPublicNodeRefusesBeforeTheLevelRises(t *testing.T) {
-	cluster := fsmtest.New()
-	cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelProducts})
-
-	for version, want := range map[string]bool{
-		"0.9.0": true, "0.9.0-dev.1234.gabcdef0": true, "v0.10.0": true, "1.0.0": true,
-		"0.8.0": false, "v0.8.0": false, "dev": false,
-	} {
-		n := &fsm.Node{Version: version, PrivateInstances: new(false)}
-		if got := permit.IsPublic(cluster.State(), n, &fsm.Template{Driver: "process"}); got != want {
-			t.Errorf("version %s refuses: %t, want %t", version, got, want)
 		}
 	}
 }

@@ -176,7 +176,7 @@ func (l *Ledger) Barred(n *Node, g *fsm.Group, t *fsm.Template) string {
 		return "is being removed"
 	case n.IsInPool && len(t.Volumes) > 0 && len(g.NodeLabels) == 0 && l.State.VolumeNode(g.Name) != n.Name:
 		return "is in a pool (new volumes go there only with --node-label)"
-	case g.IsExposedOn(n.Node) || permit.IsPublic(l.State, n.Node, t):
+	case g.IsExposedOn(n.Node) || permit.IsPublic(n.Node, t):
 		return "does not have a private instance address or --allow-public-instances"
 	case g.IsPrivate() && n.PrivateInstances == nil:
 		return "is not yet known to have a private instance address"

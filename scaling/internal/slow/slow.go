@@ -28,10 +28,6 @@ type Facts struct {
 
 // Decide returns the command that begins or ends avoidances in a group, without its term, and whether there is any.
 func Decide(f Facts) (c fsm.AvoidInstances, isNeeded bool) {
-	if f.State.Level() < fsm.LevelDefaults {
-		return c, false
-	}
-
 	var usable, marked instance.List
 	for _, i := range f.State.InstancesOf(f.Group) {
 		if i.GetsTraffic() && !f.State.IsOnDownNode(i) && !i.Outage.IsOngoing() {

@@ -113,10 +113,6 @@ func TestDecide(t *testing.T) {
 			t.Errorf("%s: got %+v, want to begin %q and to end %q: %s", name, got, c.begin, c.end, c.cause)
 		}
 	}
-
-	if got := newFleet(fsm.LevelDefaults-1, 3).decide("i0"); len(got.Begin) > 0 {
-		t.Errorf("during an upgrade: got %+v", got)
-	}
 }
 
 func TestNodes(t *testing.T) {
