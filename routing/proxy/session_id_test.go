@@ -244,7 +244,7 @@ func TestDeletingARenamedStickyCookieEndsTheSession(t *testing.T) {
 		pagesBefore int
 		deleted     string
 	}{{0, "till"}, {0, "till.sticky"}, {1, "till.sticky"}} {
-		s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+		s := newSessionSiteAt(t, fsm.OldestLevel, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
 		s.script("b", respondsAsAsked)
 		v, id := s.withPlainTicket("till")
 
@@ -305,7 +305,7 @@ func TestAStickyCookieLeavesTheProgramsCookieAlone(t *testing.T) {
 }
 
 func TestAStickyCookieIsRenamedAfterTheUpgrade(t *testing.T) {
-	s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
+	s := newSessionSiteAt(t, fsm.OldestLevel, fsm.Stickiness{Strategy: fsm.StickyTable, CookieName: "till"})
 	s.script("b", respondsAsAsked)
 	v, id := s.withPlainTicket("till")
 
