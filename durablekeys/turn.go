@@ -45,6 +45,8 @@ const (
 	NoTurns fsm.Kind = "no_turns"
 	// Unhandled is for an owner whose version lacks what a [Run] needs.
 	Unhandled fsm.Kind = "unhandled"
+	// OtherVersion is for an owner whose version is not the one of the turn's earlier runs.
+	OtherVersion fsm.Kind = "other_version"
 	// NotAllowed is for a message to a group that does not list the sender's.
 	NotAllowed fsm.Kind = "not_allowed"
 	// OwnerLost is for an owner that has ended or was given up before it replied.
@@ -129,6 +131,8 @@ type Run struct {
 	Delivery *Delivery
 	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
 	Needs string
+	// Earlier, unless it is zero, is the release that has got the turn's earlier runs; see [Run.MayReach].
+	Earlier fsm.Release
 	// Progress, unless it is nil, gets the lines at the beginning of the response, until it reports that one is no progress.
 	Progress func(line []byte) bool
 	// MayWait lets the run wait for a round, and IsSuspect says that an earlier run has lost its owner (ADR 154).
@@ -136,14 +140,21 @@ type Run struct {
 	// The sender sets Round if the run has joined one, and Waited to its wait for that. The caller must leave the round.
 	Round  Round
 	Waited time.Duration
-	// Handles is that of the instance which has replied. The sender sets it before it calls Accept.
+	// Handles and Release are those of the instance which has replied. The sender sets them before it calls Accept.
 	Handles []string
+	Release fsm.Release
 	// Instance has the ID of the instance that got the last attempt. The sender sets it, perhaps after SendTurn has returned an error.
 	Instance atomic.Pointer[string]
 	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged,
 	// or [StatusReads].
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)
+}
+
+// MayReach reports whether an instance of a release may get the run. A program finds the results of its reads by their
+// positions, so another version could take a price for the check of a session.
+func (r *Run) MayReach(release fsm.Release) bool {
+	return r.Earlier.IsZero() || r.Earlier.SameVersion(release)
 }
 
 // Round is a set of runs that have gone to their owner together. The next round waits briefly for their commits.

@@ -47,7 +47,7 @@ func TestAListenerCountsTowardsItsKeysLimitUntilItsClosingTurn(t *testing.T) {
 	wantRefusal := func() {
 		t.Helper()
 		turn := openingOf("last")
-		if _, err := turn.Begin(s, nil, s.now); fsm.KindOf(err) != fsm.Exhausted { // so its program does not run
+		if _, err := turn.Begin(s, s.now); fsm.KindOf(err) != fsm.Exhausted { // so its program does not run
 			t.Fatalf("a further opening has got %v", err)
 		}
 	}

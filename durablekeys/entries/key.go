@@ -14,13 +14,9 @@ import (
 // An entry that [MayStayOnDisk] may not be at hand. Its value then reads as "", but the shard voids the whole step, loads the
 // value, and runs the step again. So a step may run several times, and should read only the values that it needs.
 type Shard interface {
-	Get(name string) (value string, exists bool)
+	Values
 	// Scan yields the entries that have a prefix, from a name on, in order.
 	Scan(from, prefix string, yield func(name, value string) bool)
-	// ScanLazily is Scan that reads only the values which are asked for. A value is valid during its call.
-	ScanLazily(from, prefix string, yield func(name string, value LazyValue) bool)
-	// ScanBackward is ScanLazily from the last entry before a name, which sorts no later than the end of the prefix. Only turns call it.
-	ScanBackward(before, prefix string, yield func(name string, value LazyValue) bool)
 	// Compare returns the size of an entry's value, and whether that equals another. It reads none that it can tell apart.
 	Compare(name string, value []byte) (size int, exists, isEqual bool)
 	Put(name, value string)
@@ -35,6 +31,15 @@ type Shard interface {
 	KeepsReceipts() bool
 	// IsFull reports whether the store refuses writes that are no upkeep.
 	IsFull() bool
+}
+
+// Values is the part of a [Shard] by which a key's values are read.
+type Values interface {
+	Get(name string) (value string, exists bool)
+	// ScanLazily is [Shard.Scan] that reads only the values which are asked for. A value is valid during its call.
+	ScanLazily(from, prefix string, yield func(name string, value LazyValue) bool)
+	// ScanBackward is ScanLazily from the last entry before a name, which sorts no later than the end of the prefix. Only turns call it.
+	ScanBackward(before, prefix string, yield func(name string, value LazyValue) bool)
 }
 
 // Result is the outcome of a request that was not refused.
@@ -98,7 +103,7 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	var err error
 	switch r.Op {
 	case Read, Inspect:
-		if err = k.read(r.Query); err == nil && r.Op == Inspect {
+		if err = k.read(shard, r.Query); err == nil && r.Op == Inspect {
 			k.addDetails(r.Query)
 		}
 		return k.result, err

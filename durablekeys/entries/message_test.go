@@ -96,7 +96,7 @@ func (p *post) receive(b *entries.Batch, hasFaults bool) (o entries.BatchOutcome
 	pair := [2]string{b.From, b.To}
 	for _, l := range b.Messages {
 		turn := entries.Turn{Key: b.To, Cause: l, StartBy: b.StartBy}
-		v, err := turn.Begin(p, nil, p.now)
+		v, err := turn.Begin(p, p.now)
 		if err != nil || (hasFaults && p.random.IntN(20) == 0) {
 			o.Failure = &durablekeys.Failure{Error: "refused", RetryIn: time.Second}
 			return o

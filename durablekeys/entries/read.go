@@ -29,7 +29,7 @@ func (p *page) add(name, value string) { p.response = appendValue(p.response, na
 // usualRead bounds the memory that is reserved for a response before its size is known.
 const usualRead = 4 << 10
 
-func (k *key) read(q durablekeys.Query) error {
+func (k *key) read(from Values, q durablekeys.Query) error {
 	p := page{limit: durablekeys.MaxReadValues}
 	p.response = newResponse(k.head, min(k.head.bytes+valueOverhead*k.head.count, usualRead))
 	isPaged := q.Limit > 0 && len(q.Names) == 0
@@ -38,9 +38,9 @@ func (k *key) read(q durablekeys.Query) error {
 	}
 
 	if len(q.Names) > 0 {
-		k.readNamed(&p, q.Names)
+		k.readNamed(from, &p, q.Names)
 	} else if k.head.count > 0 {
-		k.readRange(&p, q)
+		k.readRange(from, &p, q)
 	}
 
 	if p.isCut && !isPaged {
@@ -54,9 +54,9 @@ func (k *key) read(q durablekeys.Query) error {
 	return nil
 }
 
-func (k *key) readNamed(p *page, names []string) {
+func (k *key) readNamed(from Values, p *page, names []string) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		value, exists := k.shard.Get(k.valueName(name))
+		value, exists := from.Get(k.valueName(name))
 		if exists && p.fits(name, len(value)) {
 			p.add(name, value)
 		}
@@ -69,7 +69,7 @@ func (k *key) readNamed(p *page, names []string) {
 // pastNames sorts after every name, because names are UTF-8.
 const pastNames = "\xff"
 
-func (k *key) readRange(p *page, q durablekeys.Query) {
+func (k *key) readRange(from Values, p *page, q durablekeys.Query) {
 	selected := k.valueName(q.Prefix)
 	nameAt := len(selected) - len(q.Prefix)
 	before := cmp.Or(q.Before, pastNames)
@@ -87,10 +87,10 @@ func (k *key) readRange(p *page, q durablekeys.Query) {
 
 	switch {
 	case q.IsReverse:
-		k.shard.ScanBackward(k.valueName(min(before, q.Prefix+pastNames)), selected, visit)
+		from.ScanBackward(k.valueName(min(before, q.Prefix+pastNames)), selected, visit)
 	case q.After > q.Prefix:
-		k.shard.ScanLazily(k.valueName(q.After), selected, visit)
+		from.ScanLazily(k.valueName(q.After), selected, visit)
 	default:
-		k.shard.ScanLazily(selected, selected, visit)
+		from.ScanLazily(selected, selected, visit)
 	}
 }

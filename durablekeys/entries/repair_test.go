@@ -319,7 +319,7 @@ func TestARepairDiscardsMessages(t *testing.T) {
 	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Send: []durablekeys.Message{{To: "c", JSON: []byte("2"), Delay: time.Hour}}})
 	underWay := s.firstBatch()
 	received := entries.Turn{Key: "b", Cause: underWay.Messages[0]}
-	view, _ := received.Begin(s, nil, s.now)
+	view, _ := received.Begin(s, s.now)
 
 	// The failure of a discarded message is not the next one's.
 	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages, Message: string(underWay.Messages[0].ID)})

@@ -15,7 +15,7 @@ import (
 func (s *shard) respond(key string, r *entries.Receipt) {
 	s.t.Helper()
 	turn := entries.Turn{Key: key, Cause: r}
-	view, err := turn.Begin(s, nil, s.now)
+	view, err := turn.Begin(s, s.now)
 	if err == nil {
 		_, err = turn.Commit(s, view.Version, &entries.Effects{}, []byte("HTTP/1.1 200 OK\r\n\r\n"+strings.Repeat("x", 2000)), s.now)
 	}

@@ -66,34 +66,38 @@ type View struct {
 	Values     []Text
 	Folders    []string
 	IsTooLarge bool
-	// Pages has the result of each query.
-	Pages []durablekeys.Details
-	// Fetched has the results of the turn's other reads. The caller of Begin adds them.
-	Fetched []Fetched
+	// Results has the JSON of each of the turn's reads, and HasPage says that one has read values. The caller of Begin sets both.
+	Results [][]byte
+	HasPage bool
 	// Alarm is zero for none. A ringing one counts, except in its own turn.
 	Alarm time.Time
 	// Attachment is the JSON of the turn's listener; "" for a turn without one.
 	Attachment string
 	// ReceiptLimit is that of the [Shard], for a request with an Idempotency-Key.
 	ReceiptLimit int
-}
 
-// Fetched is the result of a read outside the turn's key. Position counts the reads of all kinds before it.
-type Fetched struct {
-	Position int
-	JSON     []byte
+	// head locates the values.
+	head head
 }
 
 // Reads returns how many reads of all kinds the turn has made.
-func (v *View) Reads() int { return len(v.Pages) + len(v.Fetched) }
+func (v *View) Reads() int { return len(v.Results) }
+
+// IsWhole reports whether the view has all values of its key.
+func (v *View) IsWhole() bool { return len(v.Folders) == 0 && !v.IsTooLarge }
 
 // Find returns the JSON of a value that the view has, or "".
 func (v *View) Find(name string) string {
-	n, exists := slices.BinarySearchFunc(v.Values, name, func(t Text, name string) int { return strings.Compare(t.Name, name) })
+	n, exists := v.search(name)
 	if !exists {
 		return ""
 	}
 	return v.Values[n].JSON
+}
+
+// search returns the position that a name has among the view's values, or would have.
+func (v *View) search(name string) (n int, exists bool) {
+	return slices.BinarySearchFunc(v.Values, name, func(t Text, name string) int { return strings.Compare(t.Name, name) })
 }
 
 // Version identifies the state that a turn has read.
@@ -126,7 +130,7 @@ func CheckQuery(q durablekeys.Query) error { return checkQuery(q) }
 
 // Begin reads the key, and writes only to extend a receipt. Its error has the kind Moved if the turn's alarm no longer rings.
 // Here and in Commit, the kind Paused refuses scheduled work.
-func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v View, err error) {
+func (t *Turn) Begin(shard Shard, now time.Time) (v View, err error) {
 	k, err := t.open(shard, now)
 	if err != nil {
 		return v, err
@@ -152,6 +156,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	}
 
 	a := k.head.alarm
+	v.head = k.head
 	v.Version = Version{revision: k.head.revision, isEmpty: !k.isStored}
 	v.Time = shard.ClockOffset().Calendar(now)
 	if !a.isRinging {
@@ -164,8 +169,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	if k.head.count > 0 {
 		k.readTopLevel(&v)
 	}
-	v.Pages, err = k.readPages(t.Key, queries)
-	return v, err
+	return v, nil
 }
 
 func (t *Turn) open(shard Shard, now time.Time) (*key, error) {
@@ -213,27 +217,6 @@ func FitsTurn(count, bytes int) bool {
 	return count <= durablekeys.MaxReadValues && bytes <= durablekeys.MaxRead
 }
 
-func (k *key) readPages(name string, queries []durablekeys.Query) (pages []durablekeys.Details, err error) {
-	bytes := 0
-	for _, q := range queries {
-		if err := k.read(q); err != nil {
-			return nil, err
-		}
-
-		bytes += len(k.result.Response)
-		if bytes > 2*durablekeys.MaxRead {
-			return nil, fsm.Errorf(fsm.TooLarge, "", "", "the turn's reads select more than %d bytes together", 2*durablekeys.MaxRead)
-		}
-
-		page, err := DecodeResponse(name, k.result.Response)
-		if err != nil {
-			return nil, err
-		}
-		pages = append(pages, page)
-	}
-	return pages, nil
-}
-
 // smallResponse is the size of a response that a full store keeps for a turn which only deletes.
 const smallResponse = 1 << 10
 
@@ -248,7 +231,7 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		return Result{}, err
 	}
 	if !k.isAt(seen) {
-		return Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
+		return Result{}, errChanged()
 	}
 	if t.Cause != nil {
 		if err := t.Cause.consume(k, response); err != nil {
@@ -274,6 +257,10 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 
 	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response, published+k.respond(e.Respond))
 	return k.result, nil
+}
+
+func errChanged() error {
+	return fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
 }
 
 // isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.

@@ -28,7 +28,7 @@ func (s *shard) wait(d time.Duration) {
 func (s *shard) take(t entries.Turn, e entries.Effects, response string) (string, error) {
 	s.t.Helper()
 	s.written = nil
-	v, err := t.Begin(s, nil, s.now)
+	v, err := t.Begin(s, s.now)
 	if len(s.written) > 0 && !v.IsDone {
 		s.t.Fatalf("the beginning of a turn has written %.40q", s.written)
 	}
@@ -55,7 +55,7 @@ func (s *shard) mustTake(t entries.Turn, e entries.Effects) {
 
 func (s *shard) view(key string) entries.View {
 	s.t.Helper()
-	v, err := (&entries.Turn{Key: key}).Begin(s, nil, s.now)
+	v, err := (&entries.Turn{Key: key}).Begin(s, s.now)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -242,11 +242,12 @@ func TestATurnCostsTheSameHoweverLargeItsFolders(t *testing.T) {
 		_, _ = turn.Commit(s, s.view("a").Version, new(sets("1", append(valueNames("items/", values), "a", "z")...)), nil, s.now)
 
 		s.read, s.written, turn.Cause = 0, nil, &entries.Receipt{Name: "d"}
-		v, err := turn.Begin(s, []durablekeys.Query{{Prefix: "items/", After: "items/00020", Limit: 10}}, s.now)
+		v, _ := turn.Begin(s, s.now)
+		page, err := turn.ReadPage(s, &v, durablekeys.Query{Prefix: "items/", After: "items/00020", Limit: 10}, s.now)
 		if err == nil {
 			_, err = turn.Commit(s, v.Version, new(sets("1", "items/new")), nil, s.now)
 		}
-		if err != nil || len(v.Values) != 2 || len(v.Pages[0].Values) != 10 || !v.Pages[0].HasMore {
+		if err != nil || len(v.Values) != 2 || len(page.Values) != 10 || !page.HasMore {
 			t.Fatalf("with %d values, the turn has %+v: %v", values, v, err)
 		}
 		return s.read, len(s.written)

@@ -98,7 +98,7 @@ func TestAnErasureLeavesNoMention(t *testing.T) {
 		},
 		"a question to it": func(_ *fixture, o *turns.Outcome) { o.Asked = []durablekeys.Question{{Key: "anna"}} },
 		"its answer": func(_ *fixture, o *turns.Outcome) {
-			view := &entries.View{Fetched: []entries.Fetched{{JSON: []byte(`{"status":200,"body":"hush"}`)}}}
+			view := &entries.View{Results: [][]byte{[]byte(`{"status":200,"body":"hush"}`)}}
 			o.JSON = turnjson.Encode(o.ID, o.Key, time.Time{}, turnjson.MessageFields("ben", "1"), view)
 		},
 		"a link": func(_ *fixture, o *turns.Outcome) { o.Effects.Send = []durablekeys.Message{{To: "anna"}} },

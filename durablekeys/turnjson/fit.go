@@ -19,7 +19,7 @@ func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 		return fmt.Errorf("it has another read after %d reads; the results are in the turn's field reads", durablekeys.MaxReads)
 	case r.Read != nil:
 		return nil
-	case v.IsTooLarge && len(v.Pages) == 0:
+	case v.IsTooLarge && !v.HasPage:
 		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read of values")
 	case onlyReads && r.Changes(v):
 		return errors.New("it has values, index, an alarm, messages or frames, but a GET or HEAD cannot change anything; use POST")

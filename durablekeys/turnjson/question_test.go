@@ -85,7 +85,7 @@ func TestAKeyThatCannotExistIsAskedOfNobody(t *testing.T) {
 func TestAZeroReadWithoutEndNamesItsRemedy(t *testing.T) {
 	r, err := parse(`{"status": 0, "read": {"key": "", "body": null}}`)
 	if err == nil {
-		err = r.Fit(&entries.View{Pages: make([]durablekeys.Details, durablekeys.MaxReads)}, false)
+		err = r.Fit(&entries.View{Results: make([][]byte, durablekeys.MaxReads)}, false)
 	}
 	if err == nil || !strings.Contains(err.Error(), "leave read out or set status") {
 		t.Error(err)

@@ -189,7 +189,7 @@ func TestAReplyMustFitWhatItsTurnHasSeen(t *testing.T) {
 	for n := range durablekeys.MaxReadValues - 1 {
 		full.Values = append(full.Values, entries.Text{Name: fmt.Sprintf("%05d", n), JSON: "1"})
 	}
-	pages := make([]durablekeys.Details, durablekeys.MaxReads)
+	pages := make([][]byte, durablekeys.MaxReads)
 
 	for _, c := range []struct {
 		view      entries.View
@@ -208,9 +208,9 @@ func TestAReplyMustFitWhatItsTurnHasSeen(t *testing.T) {
 		{full, false, `{"values": {"g/1": 1}}`, "names with a slash"},
 
 		{entries.View{IsTooLarge: true}, false, `{"values": {"a": 1}}`, "must be a read"},
-		{entries.View{IsTooLarge: true, Pages: pages}, false, `{"values": {"a": 1}}`, ""},
-		{entries.View{Pages: pages[1:]}, true, `{"read": {"limit": 1}}`, ""},
-		{entries.View{Pages: pages}, true, `{"read": {"limit": 1}}`, "after 8 reads"},
+		{entries.View{IsTooLarge: true, Results: pages, HasPage: true}, false, `{"values": {"a": 1}}`, ""},
+		{entries.View{Results: pages[1:]}, true, `{"read": {"limit": 1}}`, ""},
+		{entries.View{Results: pages}, true, `{"read": {"limit": 1}}`, "after 8 reads"},
 	} {
 		r, err := parse(c.reply)
 		if err == nil {

@@ -52,6 +52,9 @@ func Encode(id, key string, now time.Time, fields []byte, v *entries.View) []byt
 	for _, value := range v.Values {
 		size += len(value.Name) + len(value.JSON) + len(`"":,`)
 	}
+	for _, result := range v.Results {
+		size += len(result) + len(",")
+	}
 
 	b := valuejson.AppendString(append(make([]byte, 0, size), `{"id":`...), id)
 	b = appendKey(append(b, ','), "key", key)
@@ -68,24 +71,11 @@ func Encode(id, key string, now time.Time, fields []byte, v *entries.View) []byt
 		b = valuejson.AppendString(appendComma(b, n), folder)
 	}
 
-	b = appendReads(append(b, `],"reads":[`...), v)
-	return append(b, "]}"...)
-}
-
-// appendReads appends the results of all kinds of reads, in the order of the reads.
-func appendReads(b []byte, v *entries.View) []byte {
-	pages, fetched := v.Pages, v.Fetched
-	for n := range v.Reads() {
-		b = appendComma(b, n)
-		if len(fetched) > 0 && fetched[0].Position == n {
-			b = append(b, fetched[0].JSON...)
-			fetched = fetched[1:]
-		} else {
-			b = appendPage(b, &pages[0])
-			pages = pages[1:]
-		}
+	b = append(b, `],"reads":[`...)
+	for n, result := range v.Results {
+		b = append(appendComma(b, n), result...)
 	}
-	return b
+	return append(b, "]}"...)
 }
 
 // appendComma appends one before all items of a list but the first.
@@ -116,8 +106,9 @@ func appendValues(b []byte, v *entries.View) []byte {
 	return append(b, '}')
 }
 
-func appendPage(b []byte, page *durablekeys.Details) []byte {
-	b = append(b, `{"values":{`...)
+// PageResult returns the result of a read of values.
+func PageResult(page durablekeys.Details) []byte {
+	b := []byte(`{"values":{`)
 	for n, value := range page.Values {
 		b = append(valuejson.AppendString(appendComma(b, n), value.Name), ':')
 		b = append(b, value.JSON...)

@@ -44,7 +44,10 @@ func TestTurns(t *testing.T) {
 	)
 	full := entries.View{
 		Values: []entries.Text{{Name: `"`, JSON: "1.0"}, {Name: "b", JSON: "[ ]"}}, Folders: []string{"f/", "g/"}, Alarm: now.Add(time.Millisecond),
-		Pages: []durablekeys.Details{{}, {Values: []durablekeys.Value{{Name: "f/1", JSON: []byte("2")}}, HasMore: true}},
+		Results: [][]byte{
+			turnjson.PageResult(durablekeys.Details{}),
+			turnjson.PageResult(durablekeys.Details{Values: []durablekeys.Value{{Name: "f/1", JSON: []byte("2")}}, HasMore: true}),
+		},
 	}
 
 	for _, c := range []struct {

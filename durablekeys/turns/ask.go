@@ -111,6 +111,8 @@ func (t *turn) timeLeft() (time.Duration, error) {
 
 // ask returns the result of a read with questions. Its error has the kind NoAnswer if one of them has failed.
 func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error) {
+	defer t.execution.measureRead()()
+
 	count := len(read.List)
 	if count == 0 {
 		return read.Result(nil), nil

@@ -30,6 +30,8 @@ func kindOfRead(q *durablekeys.IndexQuery) string {
 
 // readIndex returns the result of a read of an index. A reply cannot name a group for it, so only a group's own turns read its indexes.
 func (t *turn) readIndex(ctx context.Context, q *durablekeys.IndexQuery) ([]byte, error) {
+	defer t.execution.measureRead()()
+
 	began := time.Now()
 	page, err := t.cfg.Store.ReadIndex(ctx, t.group, *q)
 	t.execution.listed = append(t.execution.listed, IndexRead{Index: q.Index, Kind: kindOfRead(q), Took: time.Since(began), HasFailed: err != nil})

@@ -69,6 +69,9 @@ func (p *scripted) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 	if owner := entries.OwnerOf(p.w.State(), run.Group, run.Key); owner != nil {
 		run.Handles = strings.Fields(owner.Handles)
 		run.Instance.Store(&owner.ID)
+		if run.Release = owner.Release(); !run.MayReach(run.Release) {
+			return fsm.Errorf(durablekeys.OtherVersion, "", "", "another version")
+		}
 	}
 	p.mu.Lock()
 	p.runs = append(p.runs, t)

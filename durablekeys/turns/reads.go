@@ -2,6 +2,7 @@ package turns
 
 import (
 	"context"
+	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
@@ -12,89 +13,93 @@ import (
 // maxReadResults is the size of the results of all of a turn's reads.
 const maxReadResults = 2 * durablekeys.MaxRead
 
-// reads has what a turn's program has asked to read. The key's own values are read again before each run, under the
-// shard's lock. Anything else is fetched once, and kept as JSON.
+// reads is what the runs of a turn share, beside its view. A turn that may write has its key, so only an operator or the
+// storage protocol can change that, and the turn then begins again. A turn that only reads keeps the state that it has
+// found. It waits for no write, delays none, and never begins again because of one (ADR 155).
 type reads struct {
-	queries []durablekeys.Query
-	fetched []entries.Fetched
-	// When the first result was fetched, the key had version, its data had the ID keyspace, and the program had release.
-	version  entries.Version
-	keyspace uint64
-	release  fsm.Release
+	// release has got the runs so far; zero before the first.
+	release fsm.Release
+	// snapshot is nil unless the turn only reads, and its view lacks values.
+	snapshot Snapshot
+	// size counts the results against maxReadResults. kept has the part of each in the memory of the group's requests.
+	size int
+	kept []int
 }
 
-// read prepares the result of a reply's read for the next run. view is what the last run has got.
-func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) error {
-	if read.Values != nil {
-		t.reads.queries = append(t.reads.queries, *read.Values)
-		return nil
-	}
-	defer t.execution.measureRead()()
-
+// read adds the result of a reply's read to the view, for the next run.
+func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) (err error) {
 	var result []byte
-	var err error
 	switch {
+	case read.Values != nil:
+		result, err = t.readValues(ctx, view, *read.Values)
 	case read.Index != nil:
 		result, err = t.readIndex(ctx, read.Index)
+		t.reads.size += len(result)
 	case read.Questions != nil:
 		result, err = t.ask(ctx, read.Questions)
+		t.reads.size += len(result)
 	}
 	if err != nil {
 		return err
 	}
-	return t.keep(view, result)
+	if t.reads.size > maxReadResults {
+		return errBadReply(errReadResults())
+	}
+
+	view.Results = append(view.Results, result)
+	return t.keep(len(result))
 }
 
-// keep stores a fetched result, which counts in the memory of the group's requests until [turn.forgetReads].
-func (t *turn) keep(view *entries.View, result []byte) error {
-	if err := t.cfg.memory.enter(keyID{group: t.group}, len(result)); err != nil {
+// readValues returns the result of a read of the key's own values, in the state of the view.
+func (t *turn) readValues(ctx context.Context, view *entries.View, q durablekeys.Query) ([]byte, error) {
+	var page durablekeys.Details
+	var err error
+	switch {
+	case view.IsWhole():
+		page, err = t.ReadPageFrom(t.ValuesIn(view), view, q)
+	case t.onlyReads():
+		err = t.reads.snapshot.Read(ctx, func(values entries.Values) (err error) {
+			page, err = t.ReadPageFrom(values, view, q)
+			return err
+		})
+	default:
+		err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
+			page, err = t.ReadPage(shard, view, q, now)
+			return entries.Result{}, err
+		})
+	}
+
+	if fsm.KindOf(err) == fsm.StaleRevision {
+		return nil, errConflict
+	}
+	if err != nil {
+		return nil, blameReply(err)
+	}
+
+	view.HasPage = true
+	for _, value := range page.Values {
+		t.reads.size += len(value.Name) + len(value.JSON)
+	}
+	return turnjson.PageResult(page), nil
+}
+
+// keep counts a result until [turn.forgetReads].
+func (t *turn) keep(size int) error {
+	if err := t.cfg.memory.enter(keyID{group: t.group}, size); err != nil {
 		return err
 	}
-
-	if len(t.reads.fetched) == 0 {
-		t.reads.version, t.reads.keyspace, t.reads.release = view.Version, t.readFrom, t.execution.release(t.cfg.Cluster)
-	}
-	t.reads.fetched = append(t.reads.fetched, entries.Fetched{Position: view.Reads(), JSON: result})
+	t.reads.kept = append(t.reads.kept, size)
 	return nil
-}
-
-// hasStaleReads reports whether the last run has got results that another version has asked for, or that are from before a
-// restore. A program finds its results by their positions, so it could take a price for the check of a session.
-func (t *turn) hasStaleReads() bool {
-	if len(t.reads.fetched) == 0 {
-		return false
-	}
-	return t.readFrom != t.reads.keyspace || !t.execution.release(t.cfg.Cluster).SameVersion(t.reads.release)
 }
 
 func (t *turn) forgetReads() {
-	for _, f := range t.reads.fetched {
-		t.cfg.memory.leave(keyID{group: t.group}, len(f.JSON))
+	for _, size := range t.reads.kept {
+		t.cfg.memory.leave(keyID{group: t.group}, size)
+	}
+	if t.reads.snapshot != nil {
+		t.reads.snapshot.Release()
 	}
 	t.reads = reads{}
-}
-
-// addTo completes a view with the fetched results. The program chose those reads from the key's values, so the view gets
-// the version that it saw then: if the storage protocol or an operator has changed the key since, the commit is a conflict.
-func (r *reads) addTo(view *entries.View) error {
-	if len(r.fetched) == 0 {
-		return nil
-	}
-	view.Fetched, view.Version = r.fetched, r.version
-
-	size := 0
-	for _, f := range r.fetched {
-		size += len(f.JSON)
-	}
-	for _, page := range view.Pages {
-		for _, value := range page.Values {
-			size += len(value.Name) + len(value.JSON)
-		}
-	}
-	if size > maxReadResults {
-		return errReadResults()
-	}
-	return nil
 }
 
 func errReadResults() error {

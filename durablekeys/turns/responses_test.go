@@ -435,7 +435,7 @@ func TestAnUnconfirmedWriteHidesNoOtherKeysSizes(t *testing.T) {
 		address := entries.KeyInShard(k, 0)
 		_, _ = w.Nodes()[leader].Store.Turns().Apply(t.Context(), &turns.Step{Group: group, Key: address, Run: func(s entries.Shard, now time.Time) (entries.Result, error) {
 			turn := entries.Turn{Key: address}
-			view, _ := turn.Begin(s, nil, now)
+			view, _ := turn.Begin(s, now)
 			return turn.Commit(s, view.Version, &entries.Effects{Values: []durablekeys.Value{{Name: "n", JSON: []byte("1")}}}, nil, now)
 		}})
 		pass(time.Second)

@@ -57,6 +57,16 @@ type Step struct {
 	// Run must not wait. If it fails, its writes are discarded. It runs again if it has read a value that was on the disk,
 	// so one that reads such entries ([entries.MayStayOnDisk]) must be safe to repeat.
 	Run func(shard entries.Shard, now time.Time) (entries.Result, error)
+	// AfterRun, unless it is nil, is called once after a Run that has succeeded, under the same lock. It may take a snapshot.
+	AfterRun func(takeSnapshot func() Snapshot)
+}
+
+// Snapshot is a shard as a step has found it. What the step has read is committed in it once [Pending.Wait] has returned.
+type Snapshot interface {
+	// Read calls run with the shard's entries, without a lock. It calls run again if that has read a value that was on the disk.
+	Read(ctx context.Context, run func(entries.Values) error) error
+	// Release lets the store drop the values that were replaced since.
+	Release()
 }
 
 // Lead identifies one node's unbroken time as the leader of a shard. Its uncommitted entries last as long.

@@ -3,6 +3,7 @@ package turns
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,9 @@ import (
 
 // maxConflicts is how often a turn runs again because the storage protocol has changed its key, or a deploy its program.
 const maxConflicts = 10
+
+// errConflict makes a turn begin again.
+var errConflict = errors.New("the key or its program has changed since the turn's first run")
 
 // turn is a request or scheduled work at the leader of its key's stored shard.
 type turn struct {
@@ -59,7 +63,7 @@ type turn struct {
 	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
 	pending Pending
 
-	// reads are those that the program has replied with since the turn began, or since its last conflict.
+	// reads is what the runs share since the turn began, or since its last conflict.
 	reads reads
 
 	// round is that of the last run, until the turn has left it. isSuspect is that of a [request].
@@ -106,7 +110,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 	defer func() { t.noteOutcome(seen, effects, err) }()
 
 	defer t.forgetReads()
-	for conflicts := 0; conflicts < maxConflicts; {
+	for conflicts := range maxConflicts {
 		view, err := t.begin(ctx)
 		if err != nil {
 			return err
@@ -115,7 +119,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 			t.replay(view.Response)
 			return nil
 		}
-		if isFirstRun := conflicts == 0 && view.Reads() == 0; isFirstRun { // a later refusal could follow a charged card
+		if conflicts == 0 { // a later refusal could follow a charged card
 			if err := t.checkShare(ctx, view.ReceiptLimit); err != nil {
 				return err
 			}
@@ -124,21 +128,12 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if t.kind() != "" { // the next leader would run it again, while this run goes on
 			defer t.pending.KeepLead()()
 		}
-		reply, err := t.runProgram(ctx, view)
-		hasReplied := err == nil || fsm.KindOf(err) == durablekeys.BadReply
-		if hasReplied && t.hasStaleReads() {
-			conflicts++
-			t.forgetReads()
+		reply, err := t.lastReply(ctx, view)
+		if errors.Is(err, errConflict) {
 			continue
 		}
 		if err != nil {
 			return err
-		}
-		if reply.Read != nil {
-			if err := t.read(ctx, view, reply.Read); err != nil {
-				return err
-			}
-			continue
 		}
 
 		t.status, t.response = reply.Status, reply.Response
@@ -153,10 +148,25 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if err := t.commit(ctx, view, reply); fsm.KindOf(err) != fsm.StaleRevision {
 			return err
 		}
-		conflicts++
-		t.forgetReads()
 	}
-	return fsm.Errorf(fsm.Unavailable, "", "", "the key was changed through its storage during each of %d runs", maxConflicts)
+	return fsm.Errorf(fsm.Unavailable, "", "", "the key or its program has changed during each of %d tries", maxConflicts)
+}
+
+// lastReply runs the program until it replies with more than a read. All runs get the same view, and go to one version.
+func (t *turn) lastReply(ctx context.Context, view *entries.View) (*turnjson.Reply, error) {
+	for {
+		reply, err := t.runProgram(ctx, view)
+		switch {
+		case fsm.KindOf(err) == durablekeys.OtherVersion:
+			return nil, errConflict
+		case err != nil || reply.Read == nil:
+			return reply, err
+		}
+
+		if err := t.read(ctx, view, reply.Read); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // replay responds from a receipt. Only a client that has sent an Idempotency-Key learns of that.
@@ -171,8 +181,12 @@ func (t *turn) replay(stored string) {
 
 // apply runs a step of the turn.
 func (t *turn) apply(ctx context.Context, run func(entries.Shard, time.Time) (entries.Result, error)) error {
+	return t.applyStep(ctx, t.newStep(run))
+}
+
+func (t *turn) newStep(run func(entries.Shard, time.Time) (entries.Result, error)) *Step {
 	isFollowed := t.ticket != nil && t.kind() == "" && t.ticket.IsFollowed()
-	return t.applyStep(ctx, &Step{OnlyReads: t.onlyReads(), MovesMessages: t.kind() == durablekeys.KindMessage, IsFollowed: isFollowed, Run: run})
+	return &Step{OnlyReads: t.onlyReads(), MovesMessages: t.kind() == durablekeys.KindMessage, IsFollowed: isFollowed, Run: run}
 }
 
 // applyStep runs a step on the turn's key, under the turn's lead.
@@ -205,23 +219,32 @@ func (t *turn) wait(ctx context.Context) (err error) {
 
 // begin reads what the program gets. A turn that only reads waits until that is committed.
 func (t *turn) begin(ctx context.Context) (view *entries.View, err error) {
+	t.forgetReads()
+	t.execution.questions = 0
+
 	view = &entries.View{}
-	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
-		*view, err = t.Begin(shard, t.reads.queries, now)
+	step := t.newStep(func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
+		*view, err = t.Begin(shard, now)
 		return entries.Result{}, err
 	})
+	if t.onlyReads() {
+		step.AfterRun = func(takeSnapshot func() Snapshot) {
+			if !view.IsWhole() {
+				t.reads.snapshot = takeSnapshot()
+			}
+		}
+	}
+
+	err = t.applyStep(ctx, step)
 	if view.IsDone && fsm.KindOf(err) == fsm.OutOfMemory { // a full disk has only refused to extend the receipt
 		err = nil
 	}
 
 	if err == nil && t.onlyReads() {
 		err = t.wait(ctx)
-		t.lead = Lead{} // the next run reads everything anew
+		t.lead = Lead{} // after a conflict, it reads everything anew
 	}
 	t.StartBy = time.Time{} // with the lock and the lead, no other copy can take effect from here on
-	if err == nil {
-		err = t.reads.addTo(view)
-	}
 	return view, blameReply(err)
 }
 
@@ -235,6 +258,7 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 	var reply *turnjson.Reply
 	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Needs: t.needs}
 	run.ID, run.Trace, run.TraceState = t.id, t.trace, t.traceState
+	run.Earlier = t.reads.release
 	budget := t.questionBudget() // Accept may be called after the turn has ended
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
@@ -261,6 +285,7 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 		return nil, cmp.Or(t.askersEnd(ctx), err)
 	}
 	if reply.Read != nil {
+		t.reads.release = run.Release
 		t.leaveRound()
 	}
 	return reply, nil

@@ -89,6 +89,9 @@ func (d durableServer) applyStep(s *shard, b *begun, step *turns.Step) entries.R
 		b.tx.Cancel()
 		return entries.Result{}
 	}
+	if step.AfterRun != nil && b.loads.IsComplete() {
+		step.AfterRun(func() turns.Snapshot { return d.e.snapshotOf(s) })
+	}
 	return result
 }
 

@@ -54,7 +54,7 @@ func (t durableTx) Scan(from, prefix string, yield func(name, value string) bool
 }
 
 func (t durableTx) ScanLazily(from, prefix string, yield func(name string, value entries.LazyValue) bool) {
-	value := &lazyValue{tx: t.tx}
+	value := &lazyValue{loads: t.tx.loads}
 	t.scan(from, prefix, func(i item) bool {
 		value.item = i
 		return yield(i.Key, value)
@@ -62,7 +62,7 @@ func (t durableTx) ScanLazily(from, prefix string, yield func(name string, value
 }
 
 func (t durableTx) ScanBackward(before, prefix string, yield func(name string, value entries.LazyValue) bool) {
-	value := &lazyValue{tx: t.tx}
+	value := &lazyValue{loads: t.tx.loads}
 	span := logged.Span{From: prefix, Before: before, IsReverse: true}
 	t.tx.noteRead(t.shard.Items().ScanNewestSpan(span, func(i item) bool {
 		value.item = i
@@ -87,18 +87,18 @@ func (t durableTx) Delete(name string) { t.tx.Delete(name) }
 
 // lazyValue implements [entries.LazyValue].
 type lazyValue struct {
-	tx   *Tx
-	item item
+	loads *logged.Reads
+	item  item
 }
 
 func (v *lazyValue) Size() int { return v.item.Value.Len() }
 
 func (v *lazyValue) Expires() int64 { return v.item.At }
 
-func (v *lazyValue) IsLost() bool { return v.tx.loads.IsLost(v.item.Value) }
+func (v *lazyValue) IsLost() bool { return v.loads.IsLost(v.item.Value) }
 
 func (v *lazyValue) Read() string {
-	value, _ := v.tx.loads.Text(&v.item)
+	value, _ := v.loads.Text(&v.item)
 	return value
 }
 

@@ -46,7 +46,7 @@ func withSecrets(t *testing.T, disks []*storetest.Disk, test func(*testing.T, er
 		w.must(w.update("n1", "alice", set(0, "name", `"secret-past"`)))
 		w.step("alice", func(shard entries.Shard, now time.Time) (entries.Result, error) {
 			turn := entries.Turn{Key: "alice", Cause: &entries.Receipt{Name: "request", Keep: time.Minute}}
-			view, err := turn.Begin(shard, nil, now)
+			view, err := turn.Begin(shard, now)
 			if err != nil {
 				return entries.Result{}, err
 			}
@@ -419,7 +419,7 @@ func TestErasureRemovesTheAtOfIndexEntries(t *testing.T) {
 		for _, list := range [][]durablekeys.IndexEntry{{{Index: "i", At: []byte(`["` + secretName + `"]`)}}, nil} {
 			w.step("bob", func(shard entries.Shard, now time.Time) (entries.Result, error) {
 				turn := entries.Turn{Key: "bob"}
-				view, beginErr := turn.Begin(shard, nil, now)
+				view, beginErr := turn.Begin(shard, now)
 				index, indexErr := entries.NewIndexChange([]string{"i"}, list)
 				result, err := turn.Commit(shard, view.Version, &entries.Effects{Values: set(0, "v", "1").Values, Index: index}, nil, now)
 				return result, errors.Join(beginErr, indexErr, err)

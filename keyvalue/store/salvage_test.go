@@ -122,7 +122,7 @@ func TestSalvageKeepsReceiptsAndDeletions(t *testing.T) {
 	withFiles(t, 3, func(t *testing.T, w onFiles) {
 		turn := entries.Turn{Key: "alice", Cause: &entries.Receipt{Name: "request", Keep: time.Hour}}
 		w.step("alice", func(shard entries.Shard, now time.Time) (entries.Result, error) {
-			view, err := turn.Begin(shard, nil, now)
+			view, err := turn.Begin(shard, now)
 			if err != nil {
 				return entries.Result{}, err
 			}
@@ -137,7 +137,7 @@ func TestSalvageKeepsReceiptsAndDeletions(t *testing.T) {
 		w.boot("n1", "n2", "n3")
 		w.wantWritten()
 		w.step("alice", func(shard entries.Shard, now time.Time) (entries.Result, error) {
-			view, err := turn.Begin(shard, nil, now)
+			view, err := turn.Begin(shard, now)
 			if err == nil && !view.IsDone {
 				err = errors.New("the repeat of a request runs again")
 			}
@@ -221,7 +221,7 @@ func (w onFiles) commitReply(key, text string) {
 
 	w.step(key, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		turn := entries.Turn{Key: key}
-		view, beginErr := turn.Begin(shard, nil, now)
+		view, beginErr := turn.Begin(shard, now)
 		result, err := turn.Commit(shard, view.Version, &reply.Effects, nil, now)
 		return result, errors.Join(beginErr, err)
 	})

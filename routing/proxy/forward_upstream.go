@@ -53,6 +53,7 @@ func (u *upstream) claim() *upstream {
 type instance struct {
 	id, group, addr string
 	node            string
+	release         fsm.Release
 	hasTurns        bool
 	turnSecret      string        // see [fsm.State.TurnSecretOf]
 	handles         []string      // see [fsm.Template.Handles]

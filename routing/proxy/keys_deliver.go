@@ -147,6 +147,9 @@ func (x *exchange) classify(owner string, err error) error {
 	case errors.Is(x.shard.err, errUnhandled):
 		x.reason = x.shard.err.Error()
 		return fsm.Errorf(durablekeys.Unhandled, "", "", "the key's owner has a version without --handles %s", x.shard.turn.Needs)
+	case errors.Is(x.shard.err, errOtherVersion):
+		x.reason = x.shard.err.Error()
+		return fsm.Errorf(durablekeys.OtherVersion, "", "", "%v", errOtherVersion)
 	case errors.Is(x.shard.err, errOtherOwner):
 		x.reason = x.shard.err.Error()
 		return fsm.Errorf(durablekeys.NotLeader, "", "", "%v", errOtherOwner)

@@ -335,7 +335,7 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 		}
 		switch pool, avoidedUntil := t.split.PoolOf(i), avoidances[i.ID]; {
 		case u == nil || u.Incarnation != e.Incarnation || u.Address != e.Address:
-			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, node: e.Node, hasTurns: i.Turns, handles: strings.Fields(i.Handles), suspect: make(chan struct{}, 1), dialled: p.dialled, allIdle: &p.idle, cfg: &p.cfg}, pool, avoidedUntil}
+			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, node: e.Node, hasTurns: i.Turns, handles: strings.Fields(i.Handles), release: i.Release(), suspect: make(chan struct{}, 1), dialled: p.dialled, allIdle: &p.idle, cfg: &p.cfg}, pool, avoidedUntil}
 			u.turnSecret = s.TurnSecretOf(i)
 		case u.Endpoint != e || u.pool != pool || !u.avoidedUntil.Equal(avoidedUntil):
 			u = &upstream{e, u.instance, pool, avoidedUntil}

@@ -61,6 +61,9 @@ var errOtherProtocol = errors.New("the key's owner has another protocol")
 // errUnhandled ends a turn of a kind that its owner's version does not know.
 var errUnhandled = errors.New("the key's owner has a version without this kind of turn")
 
+// errOtherVersion ends a turn's later run, if its owner's version has changed since the first.
+var errOtherVersion = errors.New("the key's owner has another version than the turn's earlier runs")
+
 // isHopeless reports whether waiting cannot give the request a shard. A missing keyspace may be on its way to this node.
 func (s *shardState) isHopeless() bool { return s.err != nil && !errors.Is(s.err, errNoKeyspace) }
 
@@ -96,6 +99,10 @@ func (k *picker) chooseOwner() *upstream {
 	}
 	if s.turn != nil && s.turn.Needs != "" && !slices.Contains(u.handles, s.turn.Needs) {
 		s.err = errUnhandled
+		return nil
+	}
+	if s.turn != nil && !s.turn.MayReach(u.release) {
+		s.err = errOtherVersion
 		return nil
 	}
 	if s.isBackground() && m.withoutStorage[u.id] {

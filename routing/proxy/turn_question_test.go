@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,4 +102,33 @@ func TestAQuestionWakesItsGroup(t *testing.T) {
 	eventually(t, "the group is woken", func() bool { return f.desired("web") == 1 })
 	cancel()
 	asking.Wait()
+}
+
+func TestALaterRunReachesOnlyTheVersionOfTheFirst(t *testing.T) {
+	var received atomic.Int64
+	f := newTurnFleet(t, fsm.Service{}, func(http.ResponseWriter, *http.Request) { received.Add(1) })
+	send := func(earlier fsm.Release) (fsm.Release, error) {
+		run := &durablekeys.Run{Group: "web", Key: "a", Earlier: earlier, Accept: func([]byte) (int, error) { return http.StatusOK, nil }}
+		err := f.p.SendTurn(t.Context(), run)
+		return run.Release, err
+	}
+
+	release, err := send(fsm.Release{})
+	if owner, _ := f.State().Instances.Get("n"); err != nil || release != owner.Release() {
+		t.Fatalf("the first run has reached %v: %v", release, err)
+	}
+	release.Rollout++ // as after a restart
+	if _, err := send(release); err != nil {
+		t.Fatal(err)
+	}
+
+	release.Version--
+	for range 8 {
+		if _, err := send(release); fsm.KindOf(err) != durablekeys.OtherVersion {
+			t.Fatal(err)
+		}
+	}
+	if got := f.trialFinding(); received.Load() != 2 || got.Failing != "" {
+		t.Errorf("the owner has got %d runs, and its trial has found %+v", received.Load(), got)
+	}
 }

@@ -67,7 +67,7 @@ func (x *exchange) readTurnResponse(c *upConn) keyAttempt {
 
 // acceptReply has the reply of x.up checked.
 func (x *exchange) acceptReply(reply []byte) keyAttempt {
-	x.shard.turn.Handles = x.up.handles
+	x.shard.turn.Handles, x.shard.turn.Release = x.up.handles, x.up.release
 	status, err := x.shard.turn.Accept(reply)
 	return keyAttempt{outcome: retry.Answered, status: status, err: err}
 }

@@ -32,24 +32,28 @@ func (v items) ScanNewestValues(from, prefix string, yield func(item) bool) (res
 // ScanNewestSpan is [items.ScanNewestValues] for a span. It copies no value outside the span.
 func (v items) ScanNewestSpan(span logged.Span, yield func(item) bool) (restsOn uint64) {
 	isStopped, last := false, ""
-	visit := func(ref keytree.Ref) bool {
-		i := unpack(ref)
+	t := v.r.table
+	t.scanSpan(span, func(i item) bool {
 		last = i.Key
 		isStopped = !yield(i)
 		return !isStopped
-	}
-
-	t := v.r.table
-	if span.IsReverse {
-		t.keys.DescendValues(span.Before, func(ref keytree.Ref) bool { return !ref.IsBefore(span.From) && visit(ref) })
-	} else {
-		t.keys.AscendValues(span.From, func(ref keytree.Ref) bool { return ref.IsBefore(span.Before) && visit(ref) })
-	}
+	})
 
 	return uint64(t.newestPending(func(e *Entry) bool {
 		isUnseen := isStopped && span.Compare(e.Key, last) > 0
 		return span.Has(e.Key) && !isUnseen
 	}))
+}
+
+// ScanSpan yields the values of a span, in its order.
+func (f Frozen) ScanSpan(span logged.Span, yield func(item) bool) { f.table.scanSpan(span, yield) }
+
+func (t *table) scanSpan(span logged.Span, yield func(item) bool) {
+	if span.IsReverse {
+		t.keys.DescendValues(span.Before, func(ref keytree.Ref) bool { return !ref.IsBefore(span.From) && yield(unpack(ref)) })
+	} else {
+		t.keys.AscendValues(span.From, func(ref keytree.Ref) bool { return ref.IsBefore(span.Before) && yield(unpack(ref)) })
+	}
 }
 
 // CountSpan returns the number of the newest values in a span. It is final once the entry restsOn is committed.

@@ -141,7 +141,7 @@ func BenchmarkTurnBesideDeletedValues(b *testing.B) {
 			b.Run(fmt.Sprint(c.name, "/", deleted), func(b *testing.B) {
 				s, turn, now := turnShard{replica.New(replica.ID{}, nil, replica.Limits{})}, entries.Turn{Key: "room"}, time.Now()
 				write := func(name string, json []byte) {
-					view, _ := turn.Begin(s, nil, now)
+					view, _ := turn.Begin(s, now)
 					if _, err := turn.Commit(s, view.Version, &entries.Effects{Values: []durablekeys.Value{{Name: name, JSON: json}}}, nil, now); err != nil {
 						b.Fatal(err)
 					}
@@ -153,7 +153,11 @@ func BenchmarkTurnBesideDeletedValues(b *testing.B) {
 				}
 
 				for b.Loop() {
-					if _, err := turn.Begin(s, c.queries, now); err != nil {
+					view, err := turn.Begin(s, now)
+					for _, q := range c.queries {
+						_, err = turn.ReadPage(s, &view, q, now)
+					}
+					if err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -45,6 +45,9 @@ func (s *store) Apply(_ context.Context, step *turns.Step) (turns.Pending, error
 		return nil, err
 	}
 	shard.commit()
+	if step.AfterRun != nil {
+		step.AfterRun(func() turns.Snapshot { return idleShard{shard} })
+	}
 	return committed(s.shardID(step.Group)), nil
 }
 
@@ -113,6 +116,15 @@ func (s *store) firstDue(group string, kind *scheduler.Kind, by time.Time) (job 
 	}
 	return scheduler.Job{Due: due[0], Kind: kind, Group: group, Shard: s.shardID(group)}, true
 }
+
+// idleShard implements [turns.Snapshot]. A flow changes nothing while a turn that only reads is running.
+type idleShard struct{ shard *shard }
+
+// Read implements [turns.Snapshot].
+func (s idleShard) Read(_ context.Context, run func(entries.Values) error) error { return run(s.shard) }
+
+// Release implements [turns.Snapshot].
+func (idleShard) Release() {}
 
 // committed implements [turns.Pending] for a step in a shard.
 type committed replica.ID

@@ -78,9 +78,9 @@ func (s *SavedTurn) parseReply(text []byte) (*turnjson.Reply, error) {
 	return reply, cmp.Or(reply.FitTasks(s.handles, onlyReads), reply.FitListeners(s.handles, s.Kind, s.Listener), reply.Fit(s.view(), onlyReads), reply.Check())
 }
 
-// view returns the state that the turn has. Its pages are empty, because only their number matters to a reply.
+// view returns the state that the turn has. Its results are empty, because only their number matters to a reply.
 func (s *SavedTurn) view() *entries.View {
-	v := &entries.View{Folders: s.Folders, IsTooLarge: s.Values == nil, Pages: make([]durablekeys.Details, len(s.Reads)), Alarm: s.Alarm}
+	v := &entries.View{Folders: s.Folders, IsTooLarge: s.Values == nil, Results: make([][]byte, len(s.Reads)), HasPage: len(s.Reads) > 0, Alarm: s.Alarm}
 	for _, name := range slices.Sorted(maps.Keys(s.Values)) {
 		v.Values = append(v.Values, entries.Text{Name: name, JSON: string(s.Values[name])})
 	}

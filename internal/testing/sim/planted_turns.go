@@ -60,6 +60,7 @@ func TurnBugs() []Bug {
 		BugEarlyTask, BugSecondResult,
 		BugEarlyPublish, BugGapAfterLeader, BugLostClosing, BugUncountedFrame,
 		BugStaleShard, BugLostEntry, BugUnerasedEntry,
+		BugLiveSnapshot, BugAnyVersion,
 	}
 }
 

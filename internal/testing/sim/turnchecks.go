@@ -51,6 +51,7 @@ type TurnStats struct {
 	Results   int
 	Listeners ListenerStats
 	Bookings  listledger.Stats
+	Carts     CartStats
 }
 
 func (s *TurnStats) add(o TurnStats) {
@@ -78,6 +79,7 @@ func (s *TurnStats) add(o TurnStats) {
 	s.Results += o.Results
 	s.Listeners.add(o.Listeners)
 	s.Bookings.Add(o.Bookings)
+	s.Carts.add(o.Carts)
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}

@@ -44,6 +44,7 @@ type turnLoad struct {
 	tasks     taskLoad
 	listeners listenerLoad
 	bookings  bookingLoad
+	carts     cartLoad
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -54,6 +55,7 @@ func newTurnLoad(w *World) *turnLoad {
 	t.operator.t = t
 	t.desks.t = t
 	t.ledger.t = t
+	t.carts.t = t
 	t.tasks.t, t.tasks.runs = t, map[string][]taskRun{}
 	t.listeners.t, t.listeners.program.t = t, t
 	t.bookings = bookingLoad{t, listledger.New(w.violate)}
@@ -64,7 +66,7 @@ func newTurnLoad(w *World) *turnLoad {
 		env.WrapTurnCluster = t.ledger.plantInCluster
 		env.InternalPorts = openPorts{m}
 		env.WrapTurnStore = func(s turns.Store) turns.Store {
-			return t.plantInStore(t.plantInTasks(flakyStore{t.plantInListeners(t.desks.plant(t.plantInIndex(s))), t}))
+			return t.plantInStore(t.plantInTasks(flakyStore{t.plantInListeners(t.desks.plant(t.plantInIndex(t.carts.plant(s)))), t}))
 		}
 	}
 	return t
@@ -78,6 +80,7 @@ func (t *turnLoad) run(ctx context.Context) {
 	t.requests.Go(func() { t.rounds.run(ctx) })
 	t.requests.Go(func() { t.desks.run(ctx) })
 	t.requests.Go(func() { t.ledger.run(ctx) })
+	t.requests.Go(func() { t.carts.run(ctx) })
 	if t.hasTasks() {
 		t.requests.Go(func() { t.tasks.run(ctx) })
 	}

@@ -41,7 +41,20 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 		return p.interruptedOr(ctx, fsm.Unavailable)
 	}
 
+	instance, exists := p.m.stateOrEmpty().Instances.Get(owner.Instance)
+	if !exists {
+		return p.interruptedOr(ctx, durablekeys.NotLeader)
+	}
+	turn.Release = instance.Release()
+	if !turn.MayReach(turn.Release) && p.t.w.opt.Bug != BugAnyVersion {
+		p.t.carts.count(CartStats{Redeployed: 1})
+		return p.interruptedOr(ctx, durablekeys.OtherVersion)
+	}
+
 	handle := p.t.handle
+	if isCart(turn.Key) {
+		handle, turn.Handles = p.t.carts.programOf(turn.Release), []string{fsm.HandlesQuestions}
+	}
 	if isTicket(turn.Key) {
 		handle = p.t.operator.handle
 	}

@@ -39,11 +39,11 @@ func TestTurns(t *testing.T) {
 
 	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Results, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	common = min(common, slices.Min(s.Late[:]))
-	common = min(common, s.ToOtherGroups, s.Bookings.Least(), s.Bookings.Unknown)
+	common = min(common, s.ToOtherGroups, s.Bookings.Least(), s.Bookings.Unknown, s.Carts.Overtaken)
 	l := s.Listeners
 	common = min(common, l.Opened, l.Frames, l.Delivered, l.CaughtUp, l.AcrossLeaders, l.ByProgram)
 	common = min(common, s.Rounds.Batched, s.Rounds.Waited-s.Rounds.Batched, s.Rounds.Reordered)
-	rare := min(s.Rounds.LostTogether, l.Lost, l.OfDeadNodes, s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
+	rare := min(s.Rounds.LostTogether, l.Lost, l.OfDeadNodes, s.OnLostState, s.Carts.Redeployed, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
 		t.Error("one of these cases was never checked")
@@ -90,6 +90,9 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugStaleShard:    {listledger.ListsAreComplete, listledger.ListsAreCurrent},
 	sim.BugLostEntry:     {listledger.ListsAreComplete, listledger.CountsAreRight},
 	sim.BugUnerasedEntry: {listledger.ErasuresAreWhole},
+
+	sim.BugLiveSnapshot: {"all runs of a turn see one state"},
+	sim.BugAnyVersion:   {"all runs of a turn go to one version"},
 }
 
 // needLostLeader are the bugs that show only when a leader is lost.

@@ -125,7 +125,7 @@ func TestKeysThatDifferOnlyInIndexEntriesAreListed(t *testing.T) {
 	before.write("k", nil, "a=1")
 
 	saved, turn := before.fork(6), entries.Turn{Key: "k"}
-	view, beginErr := turn.Begin(saved, nil, now)
+	view, beginErr := turn.Begin(saved, now)
 	index, indexErr := entries.NewIndexChange(nil, []durablekeys.IndexEntry{{Index: "i", At: []byte("[1]"), Body: []byte("2")}})
 	_, err := turn.Commit(saved, view.Version, &entries.Effects{Index: index}, nil, now)
 	if err := errors.Join(beginErr, indexErr, err); err != nil {

@@ -1,0 +1,46 @@
+package store
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/sharding/logged"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// turnSnapshot implements [turns.Snapshot]. It shares the shard's memory until a write changes that, and delays no write.
+type turnSnapshot struct {
+	content replica.Frozen
+	table   frozenTable
+}
+
+// snapshotOf freezes the newest entries of a shard, whose lock the caller has.
+func (e *engine) snapshotOf(s *shard) turnSnapshot {
+	content := s.FreezeAll()
+	return turnSnapshot{content: content, table: e.freeze(s, content)}
+}
+
+// Read implements [turns.Snapshot].
+func (s turnSnapshot) Read(ctx context.Context, run func(entries.Values) error) error {
+	loads := s.table.e.values.Begin(s.table.shard)
+	value := &lazyValue{loads: loads}
+	scan := entries.Scanner(func(span logged.Span, yield func(string, entries.LazyValue) bool) {
+		s.content.ScanSpan(span, func(i item) bool {
+			value.item = i
+			return yield(i.Key, value) && !loads.IsSaturated()
+		})
+	})
+
+	for {
+		err := run(scan)
+		if loads.IsComplete() {
+			return err
+		}
+		if err := loads.Load(ctx); err != nil {
+			return explain(err)
+		}
+	}
+}
+
+// Release implements [turns.Snapshot].
+func (s turnSnapshot) Release() { s.table.release() }
