@@ -141,14 +141,9 @@ func (w *erasureWorld) expect(line string, wantCode int, wantText, wantChanges s
 	}
 }
 
-func TestDurableEraseRecordsWhereItCan(t *testing.T) {
-	const line, warning = "durable erase bank alice gone", "a restore brings these keys back"
+func TestDurableEraseNeedsDataOrAnEarlierErasure(t *testing.T) {
+	const line = "durable erase bank alice gone"
 	asIs := func(*erasureWorld, int64, *http.Request) {}
-	newErasureWorld(t, fsm.LevelProducts, asIs).expect(line, exit.OK, warning, "delete alice, delete gone")
-
-	lacksRoute := func(_ *erasureWorld, _ int64, r *http.Request) { r.URL.Path += "-unknown" }
-	newErasureWorld(t, fsm.LevelProducts, lacksRoute).expect(line, exit.OK, warning, "delete alice, delete gone")
-
 	newErasureWorld(t, fsm.LevelDefaults, asIs).expect(line, exit.NotFound, `key "gone" has no data`, "erase alice")
 
 	w := newErasureWorld(t, fsm.LevelDefaults, asIs)

@@ -15,9 +15,6 @@ import (
 // Backlogs implements [durablekeys.Repairer].
 func (r Repairer) Backlogs(ctx context.Context, data *fsm.Keyspace, q durablekeys.BacklogQuery) ([]durablekeys.Backlog, error) {
 	b := batch{Repairer: r, group: data.Durable, keyspace: data.ID}
-	if err := b.checkLevel("listing the tasks of all keys", "name a key"); err != nil {
-		return nil, err
-	}
 
 	var list []durablekeys.Backlog
 	err := b.inOneLayout(ctx, func(layout *fsm.Keyspace) error {

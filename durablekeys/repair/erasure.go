@@ -9,14 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// checkErasable refuses an erasure that could not be recorded, so that nothing is deleted in vain.
-func (b batch) checkErasable() error {
-	if err := b.checkLevel("recording an erasure", "use the action delete"); err != nil {
-		return err
-	}
-	return b.Cluster.State().CheckErasable(b.group, b.keyspace)
-}
-
 // recordErasures adds the keys that a batch has erased to the cluster's record. They are deleted already, so it goes on
 // after its client has left.
 func (b batch) recordErasures(ctx context.Context, repairs []durablekeys.Repair, isErased []bool) error {

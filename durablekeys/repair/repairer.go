@@ -108,18 +108,8 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	if err := entries.CheckRepair(r); err != nil {
 		return entries.Progress{}, err
 	}
-	if r.Action == durablekeys.Erase {
-		if err := b.checkErasable(); err != nil {
-			return entries.Progress{}, err
-		}
-	}
-	if r.Action == durablekeys.RetryClosings || r.Action == durablekeys.DiscardClosings {
-		if err := b.checkLevel("repairing closing turns", "deploy a version that replies to them"); err != nil {
-			return entries.Progress{}, err
-		}
-	}
-	if len(r.Index) > 0 {
-		if err := b.checkLevel("storing index entries", "leave them out"); err != nil {
+	if r.Action == durablekeys.Erase { // nothing is deleted unless its erasure can be recorded
+		if err := b.Cluster.State().CheckErasable(b.group, b.keyspace); err != nil {
 			return entries.Progress{}, err
 		}
 	}
@@ -127,15 +117,6 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 		r.ToGroup = ""
 	}
 	return b.send(ctx, r.Key, &entries.Request{Op: entries.Repair, Repair: r, StartBy: b.Cluster.Now().Add(startWithin)})
-}
-
-// checkLevel refuses a request that a leader of release 0.8.0 could not decode.
-func (b batch) checkLevel(request, alternative string) error {
-	if level := b.Cluster.State().Level(); level < fsm.LevelDefaults {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but %s needs level %d", level, request, fsm.LevelDefaults).
-			WithHint("finish the upgrade, or %s", alternative)
-	}
-	return nil
 }
 
 // send is [batch.repeat] for a request that responds with its progress.

@@ -9,13 +9,12 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/durablekeys/turnjson"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 func TestAnIndexThatIsNotSetChangesNothing(t *testing.T) {
 	for _, index := range []string{"null", "{}", "[]"} {
 		r, err := turnjson.ParseReply([]byte(`{"index": `+index+`}`), 0)
-		if err != nil || !r.IsEmpty() || r.FitLevel(fsm.LevelDefaults-1) != nil {
+		if err != nil || !r.IsEmpty() {
 			t.Errorf("%s: %+v, %v", index, r, err)
 		}
 	}
@@ -73,7 +72,6 @@ func TestAnIndexIsNeverDroppedInSilence(t *testing.T) {
 		"read together with other fields": readErr,
 		"a task cannot":                   taskErr,
 		"a GET or HEAD cannot change":     r.Fit(&entries.View{}, true),
-		"index needs feature level 17":    r.FitLevel(fsm.LevelDefaults - 1),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

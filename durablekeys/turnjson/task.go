@@ -149,18 +149,6 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 	return nil
 }
 
-// FitLevel refuses the tasks and index entries that a cluster cannot store at its feature level.
-func (r *Reply) FitLevel(level int) error {
-	hasTimes := func(t durablekeys.Task) bool { return t.Delay != 0 || t.MaxPause != 0 }
-	if level < fsm.LevelDefaults && slices.ContainsFunc(r.Tasks, hasTimes) {
-		return fmt.Errorf("a task's delay and maxPause need feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
-	}
-	if level < fsm.LevelDefaults && r.Index != nil {
-		return fmt.Errorf("index needs feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
-	}
-	return nil
-}
-
 // ParseTaskReply reads the reply to a task, which has arrived at a time. One with a 2xx status has either a result or an error.
 func ParseTaskReply(text []byte, now time.Time) (*Reply, error) {
 	r, err := ParseReply(text, durablekeys.MaxStoredResponse)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 func (w *world) backlogs(q durablekeys.BacklogQuery) (keys []string, err error) {
@@ -42,14 +41,6 @@ func TestTheKeyWithTheBacklogIsFoundInAnyShard(t *testing.T) {
 			if got, err := w.backlogs(c.query); err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("%+v finds %q (%v), want %q", c.query, got, err, c.want)
 			}
-		}
-	})
-}
-
-func TestBacklogsAreNotAskedOfTheLastRelease(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(t *testing.T, w *world) {
-		if _, err := w.backlogs(durablekeys.BacklogQuery{Limit: 1}); fsm.KindOf(err) != fsm.NotOffered {
-			t.Errorf("the error is %v", err)
 		}
 	})
 }

@@ -120,19 +120,6 @@ func TestEntriesFollowTheirKeys(t *testing.T) {
 	})
 }
 
-func TestEntriesNeedLevel17(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(t *testing.T, w *world) {
-		w.want(w.post("a", indexing(1)), string(durablekeys.BadReply))
-
-		r := durablekeys.Repair{Key: "a", Action: durablekeys.Replace, Values: setRequests("a", 1).Values}
-		w.repair(r)
-		r.Index = []durablekeys.IndexEntry{{Index: "i", At: []byte("[1]")}}
-		if err := w.tryRepair(repairerOf(w.Nodes()["n1"]), r).Err; fsm.KindOf(err) != fsm.NotOffered || w.stored("z") > 0 {
-			t.Errorf("an import has got %v, and %d entries are stored", err, w.stored("z"))
-		}
-	})
-}
-
 func TestEntriesFillAQuotaAndCanBeRemovedThen(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		var list []string

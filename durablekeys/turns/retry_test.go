@@ -82,11 +82,3 @@ func TestALaterTryUsesAnAttempt(t *testing.T) {
 		w.wantResults("a", "its last attempt has failed: rate limited")
 	})
 }
-
-func TestBelowLevel17ATaskHasNoDelayAndNoLongestPause(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(_ *testing.T, w *world) {
-		w.want(w.post("a", start(1, `{"delay": 5}`)), string(durablekeys.BadReply))
-		w.want(w.post("a", start(1, `{"maxPause": 5}`)), string(durablekeys.BadReply))
-		w.wantNoTasks()
-	})
-}

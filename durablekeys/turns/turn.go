@@ -262,7 +262,7 @@ func (t *turn) runProgram(ctx context.Context, view *entries.View) (*turnjson.Re
 	budget := t.questionBudget() // Accept may be called after the turn has ended
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitQuestions(reply, view, budget), t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitLevel(t.cfg.Cluster.State().Level()),
+			err = cmp.Or(t.fitQuestions(reply, view, budget), t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads),
 				reply.FitListeners(run.Handles, t.name(), t.listener), reply.Fit(view, onlyReads))
 		}
 		if err != nil {

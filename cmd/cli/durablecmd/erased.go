@@ -8,19 +8,18 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // erasedKeys is what the cluster's record of erasures has about some keys.
 type erasedKeys struct {
 	has map[string]bool
-	// isRecorded is false below feature level 17, and isComplete if the cluster has forgotten erasures of the period.
-	isRecorded, isComplete bool
+	// isComplete is false if the cluster has forgotten erasures of the period.
+	isComplete bool
 }
 
 // findErased asks which keys of a group were erased after the state with a time and an index. Both are zero for all erasures.
 func findErased(ctx context.Context, c *client.Client, group string, keys []string, after time.Time, index uint64) (erasedKeys, error) {
-	erased := erasedKeys{has: map[string]bool{}, isRecorded: true, isComplete: true}
+	erased := erasedKeys{has: map[string]bool{}, isComplete: true}
 	for chunk := range slices.Chunk(keys, durablekeys.MaxRepairs) {
 		q := client.ErasedKeysQuery{After: after, AfterIndex: index}
 		for _, key := range chunk {
@@ -28,9 +27,6 @@ func findErased(ctx context.Context, c *client.Client, group string, keys []stri
 		}
 
 		found, err := c.FindErasedKeys(ctx, group, q)
-		if code := client.CodeOf(err); code == fsm.NotOffered || code == fsm.NotFound { // a node of 0.8.0 lacks the route
-			return erasedKeys{isComplete: true}, nil
-		}
 		if err != nil {
 			return erasedKeys{}, err
 		}

@@ -38,28 +38,22 @@ func (e *keyEraser) run(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	action := durablekeys.Erase
-	if !earlier.isRecorded {
-		action = durablekeys.Delete
-		e.out.Notef("warning: the cluster records erasures from feature level %d on, so a restore brings these keys back; "+
-			"erase them again after the upgrade, with --allow-missing", fsm.LevelDefaults)
-	}
 
-	if earlier.isRecorded && len(keys) <= durablekeys.MaxRepairs {
+	if len(keys) <= durablekeys.MaxRepairs {
 		for _, key := range keys { // one without data may still have turns
 			e.named.KeysBase64 = append(e.named.KeysBase64, base64.StdEncoding.EncodeToString([]byte(key)))
 		}
 	}
 
 	for n, key := range keys {
-		needsData := earlier.isRecorded && !e.allowsMissing && !earlier.has[key]
+		needsData := !e.allowsMissing && !earlier.has[key]
 		if needsData && e.hasNoData(ctx, key) {
 			e.missing = append(e.missing, key)
 			e.out.Notef("warning: skipped key %s, which has no data", output.Abbreviate(key))
 			continue
 		}
 
-		if err := e.erase(ctx, key, action); err != nil {
+		if err := e.erase(ctx, key); err != nil {
 			e.out.Notef("cannot delete key %s, after %d of %s; nothing is erased yet", output.Abbreviate(key), n, format.Count(len(keys), "key"))
 			return err
 		}
@@ -90,19 +84,16 @@ func (e *keyEraser) hasNoData(ctx context.Context, key string) bool {
 	return err == nil && k.Alarm == nil && !k.Paused && k.Count+k.Tasks+k.Listeners+k.Receipts+k.Messages == 0
 }
 
-func (e *keyEraser) erase(ctx context.Context, key string, action durablekeys.Action) error {
-	removed, err := deleteKey(ctx, e.c, e.group, key, action, nil, e.discards)
+func (e *keyEraser) erase(ctx context.Context, key string) error {
+	removed, err := deleteKey(ctx, e.c, e.group, key, durablekeys.Erase, nil, e.discards)
 	if err != nil {
 		return err
 	}
 
-	switch {
-	case removed.Keys > 0:
+	if removed.Keys > 0 {
 		e.out.Notef("deleted key %s", output.Abbreviate(key))
-	case action == durablekeys.Erase:
+	} else {
 		e.out.Notef("key %s had no values and no alarm; its erasure is recorded", output.Abbreviate(key))
-	default:
-		e.out.Notef("warning: key %s had no values and no alarm; check its spelling, unless it was deleted before", output.Abbreviate(key))
 	}
 	if removed.IsPaused {
 		e.out.Notef("warning: key %s stays paused, and its name stays stored, until `paceline durable resume`", output.Abbreviate(key))

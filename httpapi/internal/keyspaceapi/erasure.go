@@ -62,9 +62,6 @@ func findErasedKeys(c *api.Call) error {
 	if err := c.Admit(); err != nil {
 		return err
 	}
-	if st.Level() < fsm.LevelDefaults {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but records erasures only from level %d", st.Level(), fsm.LevelDefaults)
-	}
 
 	out := client.ErasedKeys{KeysBase64: []string{}}
 	_, out.Complete = st.ErasuresAfter(q.After, q.AfterIndex)
@@ -213,10 +210,6 @@ func remainingPlaces(st *fsm.State, keyspace string, nodes []durablekeys.NodeEra
 
 // describeRestores says whether a restore brings erased keys back.
 func describeRestores(st *fsm.State) string {
-	if st.Level() < fsm.LevelDefaults {
-		return "a restore brings the values back"
-	}
-
 	count, limit := st.CountErasedKeys()
 	return fmt.Sprintf("a restore into this cluster leaves out the keys that were erased by name (it remembers %d, of at most %d), "+
 		"but an import or another cluster brings them back", count, limit)
