@@ -13,6 +13,8 @@ import (
 // Fit refuses a reply that does not fit the state which its turn has got. onlyReads is set for a GET or a HEAD.
 func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 	switch {
+	case r.hasEmptyRead:
+		return errors.New("it has a read that names nothing; give it a key, an index, names or a prefix, or end the turn by leaving read out or setting status")
 	case r.Read.mayBeZero() && v.Reads() == durablekeys.MaxReads:
 		return errors.New("it keeps replying with only a read that has an empty key or no questions; to end the turn, leave read out or set status")
 	case r.Read != nil && v.Reads() == durablekeys.MaxReads:

@@ -25,8 +25,8 @@ func isIndexRead(o object, text []byte) bool {
 }
 
 // parseIndexRead returns the entries that a read selects. It leaves the check of the cursor to the store, because a wrong
-// one is a client's fault.
-func parseIndexRead(o object) (*durablekeys.IndexQuery, error) {
+// one is a client's fault. text is the JSON of o.
+func parseIndexRead(o object, text []byte) (*durablekeys.IndexQuery, error) {
 	for _, name := range readMembers {
 		if !isZero(o[name]) && !slices.Contains(indexReadMembers, name) {
 			return nil, fmt.Errorf("the read of an index cannot have %s; use one read for each", name)
@@ -34,6 +34,9 @@ func parseIndexRead(o object) (*durablekeys.IndexQuery, error) {
 	}
 	if isZero(o["index"]) {
 		return nil, errors.New("read needs the name of an index in index, or else only the fields of a read of values")
+	}
+	if name := firstNull(text, "prefix", "from", "before"); name != "" {
+		return nil, fmt.Errorf("in read, %s is null, which would widen the read of the index; if you mean that, leave it out or set it to []", name)
 	}
 
 	q := &durablekeys.IndexQuery{Prefix: o.list("prefix"), From: o.list("from"), Before: o.list("before")}

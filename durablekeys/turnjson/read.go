@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
@@ -41,14 +43,33 @@ func (r *Reply) readRead(reply object, text []byte) error {
 	case hasQuestions(o):
 		read.Questions, err = parseQuestions(o, reply["read"])
 	case isIndexRead(o, text):
-		read.Index, err = parseIndexRead(o)
+		read.Index, err = parseIndexRead(o, reply["read"])
 	default:
-		read.Values, err = parseValuesRead(o, text)
+		read.Values, err = parseValuesRead(o, reply["read"], text)
 	}
 	if err == nil && read != (Read{}) {
 		r.Read = new(read)
 	}
 	return err
+}
+
+// mentionsRead reports whether a reply has a read, or else nothing but a read that is null or []. Beside other members,
+// those two are a typed language's zero value. text is the JSON of the reply.
+func mentionsRead(reply object, text []byte) bool {
+	return reply["read"] != nil || (len(reply) == 0 && text[0] == '{' && onlyMember(text) != nil && hasMember(text, "read"))
+}
+
+// firstNull returns the first of some names whose member in a JSON object is null, or "".
+func firstNull(text []byte, names ...string) string {
+	for quoted, value := range valuejson.Members(text) {
+		if !valuejson.IsNull(value) {
+			continue
+		}
+		if name := strings.ToLower(valuejson.Unquote(quoted)); slices.Contains(names, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // mayBeZero reports whether a read is a zero value if the reply has other fields. r may be nil.
@@ -57,8 +78,8 @@ func (r *Read) mayBeZero() bool { return r != nil && r.Questions != nil && r.Que
 // noName is a prefix that selects nothing, because names are UTF-8.
 const noName = "\xff"
 
-// parseValuesRead returns the values that a read selects, or nil if it is not set. text is the whole reply.
-func parseValuesRead(o object, text []byte) (*durablekeys.Query, error) {
+// parseValuesRead returns the values that a read selects, or nil if it is not set. read is the JSON of o, and text the whole reply.
+func parseValuesRead(o object, read, text []byte) (*durablekeys.Query, error) {
 	var q durablekeys.Query
 	var prefixErr, afterErr, beforeErr, reverseErr, limitErr error
 	q.Prefix, prefixErr = o.text("prefix")
@@ -76,6 +97,10 @@ func parseValuesRead(o object, text []byte) (*durablekeys.Query, error) {
 	isRange := q.Prefix != "" || q.After != "" || q.Before != "" || q.IsReverse || q.Limit != 0
 	if len(q.Names) > 0 && isRange {
 		return nil, errors.New("read cannot combine names with prefix, after, before, reverse or limit")
+	}
+
+	if name := firstNull(read, "prefix", "names", "index"); name != "" && isRange && o["prefix"] == nil {
+		return nil, fmt.Errorf(`in read, %s is null, which would select from all of the key's values; if you mean that, set prefix to ""`, name)
 	}
 
 	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list

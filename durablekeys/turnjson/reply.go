@@ -39,6 +39,8 @@ type Reply struct {
 	bodyType string
 	// hasStatus says that Status is not the default.
 	hasStatus bool
+	// hasEmptyRead says that the reply has a read that names nothing, and no effect or response beside it.
+	hasEmptyRead bool
 	// text is the whole reply.
 	text []byte
 }
@@ -127,6 +129,9 @@ func (o object) integer(name string, most int) (int, error) {
 // maxResponse bytes.
 func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	text = bytes.TrimSpace(withoutMark(text))
+	if valuejson.IsNull(text) {
+		return nil, errors.New("it is null, as from a handler that returns nothing; reply with an object, which may be {}")
+	}
 	if string(text) != "[]" { // PHP's empty object
 		if err := valuejson.CheckObject(text); err != nil {
 			return nil, err
@@ -150,6 +155,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	hasOthers := hasResponse || !r.IsEmpty()
+	r.hasEmptyRead = r.Read == nil && !hasOthers && mentionsRead(o, text)
 	if hasOthers && r.Read.mayBeZero() {
 		r.Read = nil
 	}

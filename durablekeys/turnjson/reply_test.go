@@ -45,7 +45,7 @@ const noContent = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 func TestUnsetFieldsChangeNothing(t *testing.T) {
 	unset := []string{
-		"{}", "[]", "null", "\uFEFF{ }\n", `{"body": null}`, `{"read": {}}`, `{"read": {"names": null}}`, `{"headers": {"a": null, "b": []}}`,
+		"{}", "[]", "\uFEFF{ }\n", `{"body": null}`, `{"read": {}}`, `{"read": {"names": null}}`, `{"headers": {"a": null, "b": []}}`,
 		// The zero values of a struct in Go.
 		`{"Values":{},"Alarm":"0001-01-01T00:00:00Z","CancelAlarm":false,"Status":0,"Headers":{},"Text":"","Base64":"","Read":{"Names":[],"Prefix":"","After":"","Limit":0}}`,
 		`{"alarm": ""}`, `{"read": {"names": null, "prefix": ""}}`, `{"values": null, "read": {"names": []}}`,

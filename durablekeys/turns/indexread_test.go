@@ -109,7 +109,7 @@ func TestIndexIsReadByPrefixOrRangeInEitherDirection(t *testing.T) {
 			`"prefix": ["ann"], "from": ["ann", 10]`:    "d e f",
 			`"from": ["ann", 0], "before": ["ann", 99]`: "b c d e",
 			`"from": ["ann", 99], "before": ["ann", 0]`: "",
-			`"prefix": "", "from": null, "sum": ""`:     "a b c d e f g",
+			`"prefix": "", "from": [], "sum": ""`:       "a b c d e f g",
 		} {
 			members = `"index": "i", ` + members
 			keys := strings.Fields(want)
