@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -167,6 +168,49 @@ func TestTheNodeStarterDeletesNoValueByAccident(t *testing.T) {
 			}
 		}
 	}
+}
+
+// JSON.stringify drops these fields, and a missing one means "all" or "accepted".
+func TestTheNodeServersDropNoField(t *testing.T) {
+	tier.Require(t, tier.CI)
+	const handler = `const online = {}
+		const replies = [
+			{ publish: [{ to: online.dora, text: 'private' }] },
+			{ publish: [{ to: online.constructor, text: 'private' }] },
+			{ read: { key: online.user } },
+			{ read: { index: 'by-user', prefix: online.account } },
+			{ status: online.status },
+			{ body: [online.name] },
+			{ body: online.name ?? null },
+		]
+		export const handle = (turn) => replies[turn.body.extra]
+		`
+
+	server, err := filepath.Abs(filepath.Join(examples, "checkout/node/turns.mjs"))
+	must(t, err)
+	checkout := filepath.Join(t.TempDir(), "main.mjs")
+	must(t, os.WriteFile(checkout, fmt.Appendf(nil, "#!/usr/bin/env node\nimport { serve } from %q\n%sserve(handle)", server, handler), 0o700))
+
+	for _, program := range []string{writeStarterWith(t, languageNamed("node"), handler), checkout} {
+		url := start(t, program, "127.0.0.1")
+		for n := range 6 {
+			failsTheTurn(t, url, strconv.Itoa(n))
+		}
+		if _, reply := postTurn(t, url, `"tea"`, "6"); reply != `{"body":null}` {
+			t.Errorf("%s has replied %q", program, reply)
+		}
+	}
+}
+
+// A cast would turn null into {}, which accepts a listener or a message.
+func TestThePHPStarterRefusesAMissingReply(t *testing.T) {
+	tier.Require(t, tier.CI)
+	program := writeStarterWith(t, languageNamed("php"), `<?php function handle($turn) {}`)
+	failsTheTurn(t, start(t, program, "127.0.0.1"), "0")
+}
+
+func languageNamed(name string) starter.Language {
+	return starter.Languages[slices.IndexFunc(starter.Languages, func(l starter.Language) bool { return l.Name == name })]
 }
 
 func listensOnIPv6(t *testing.T, program string) {

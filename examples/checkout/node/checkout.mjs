@@ -24,7 +24,7 @@ async function handle({ kind, key, id, method, body: order, values, result }) {
     return { status: 400 }
   }
   if (method !== 'POST' || values.state) { // an order is charged once
-    return { body: values.state }
+    return { body: values.state ?? null }
   }
   if (!isValid(order)) {
     return { status: 400, body: 'an order needs a customer and a total in cents' }

@@ -6,6 +6,20 @@ import process from 'node:process'
 import { json } from 'node:stream/consumers'
 
 /**
+ * Throws on what JSON would change silently. It drops undefined, and a frame without "to" reaches everybody.
+ * It writes NaN, Infinity and invalid dates as null, which deletes a value.
+ * @type {(this: any, name: string, value: unknown) => unknown}
+ */
+function refuseLoss(name, value) {
+  const given = this[name] instanceof Date ? this[name].getTime() : value
+  const isDropped = ['undefined', 'function', 'symbol'].includes(typeof given)
+  if (isDropped || (typeof given === 'number' && !Number.isFinite(given))) {
+    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; give it a value or null, or leave it out`)
+  }
+  return value
+}
+
+/**
  * Checks the instance's secret. Without one, as in a debugger, it refuses only web pages.
  * @param {import('node:http').IncomingMessage} request
  */
@@ -34,7 +48,7 @@ export function serve(handle) {
     }
 
     try {
-      response.end(JSON.stringify(await handle(await json(request))))
+      response.end(JSON.stringify(await handle(await json(request)), refuseLoss))
     } catch (error) {
       console.error(error)
       response.writeHead(500).end()

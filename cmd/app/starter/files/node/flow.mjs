@@ -8,13 +8,14 @@ import { createInterface } from 'node:readline'
 export const whyNoFlow = spawnSync('paceline', ['flow', '--help']).error ? 'a flow needs paceline on the PATH' : false
 
 /**
- * Fails a reply that main.mjs would refuse, because JSON writes NaN, Infinity and invalid dates as null.
+ * Fails a reply that main.mjs would refuse, because JSON would drop a part of it, or write that as null.
  * @type {(this: any, name: string, value: unknown) => unknown}
  */
-function refuseNaN(name, value) {
-  const number = this[name] instanceof Date ? this[name].getTime() : value
-  if (typeof number === 'number' && !Number.isFinite(number)) {
-    throw new RangeError(`"${name}" is ${number}`)
+function refuseLoss(name, value) {
+  const given = this[name] instanceof Date ? this[name].getTime() : value
+  const isDropped = ['undefined', 'function', 'symbol'].includes(typeof given)
+  if (isDropped || (typeof given === 'number' && !Number.isFinite(given))) {
+    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; give it a value or null, or leave it out`)
   }
   return value
 }
@@ -33,17 +34,18 @@ export function startFlow(test, handle, ...folders) {
   /** @type {Record<string, Handler>} for the groups that handle does not serve */
   const handlers = {}
 
-  /** @param {unknown} value */
-  async function exchange(value) {
-    child.stdin.write(JSON.stringify(value, refuseNaN) + '\n')
+  /** @param {string} json */
+  async function exchange(json) {
+    child.stdin.write(json + '\n')
     return JSON.parse((await lines.next()).value ?? '{"error": "paceline flow has ended"}')
   }
 
   /** @param {object} fields */
   async function step(fields) {
-    let line = await exchange(fields)
+    let line = await exchange(JSON.stringify(fields))
     while (line.turn) {
-      line = await exchange(await (handlers[line.group] ?? handle)(line.turn))
+      const reply = await (handlers[line.group] ?? handle)(line.turn)
+      line = await exchange(JSON.stringify(reply, refuseLoss))
     }
     if (line.error) {
       throw new Error(line.error)

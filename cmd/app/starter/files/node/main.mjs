@@ -9,13 +9,15 @@ import { text } from 'node:stream/consumers'
 import { handle } from './handler.mjs'
 
 /**
- * Throws on NaN, Infinity and invalid dates. JSON would write them as null, which deletes a value.
+ * Throws on what JSON would change silently. It drops undefined, and a frame without "to" reaches everybody.
+ * It writes NaN, Infinity and invalid dates as null, which deletes a value.
  * @type {(this: any, name: string, value: unknown) => unknown}
  */
-function refuseNaN(name, value) {
-  const number = this[name] instanceof Date ? this[name].getTime() : value
-  if (typeof number === 'number' && !Number.isFinite(number)) {
-    throw new RangeError(`"${name}" in the reply is ${number}`)
+function refuseLoss(name, value) {
+  const given = this[name] instanceof Date ? this[name].getTime() : value
+  const isDropped = ['undefined', 'function', 'symbol'].includes(typeof given)
+  if (isDropped || (typeof given === 'number' && !Number.isFinite(given))) {
+    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; give it a value or null, or leave it out`)
   }
   return value
 }
@@ -39,7 +41,7 @@ function isFromNode({ headers }) {
  */
 async function run(turn) {
   try {
-    return JSON.stringify(await handle(JSON.parse(turn)), refuseNaN)
+    return JSON.stringify(await handle(JSON.parse(turn)), refuseLoss)
   } catch (error) {
     console.error(error)
   }

@@ -13,9 +13,12 @@ const folder = new URL('.', import.meta.url)
  * Fails on what the server in main.mjs refuses.
  * @type {(this: any, name: string, value: unknown) => unknown}
  */
-function refuseNaN(name, value) {
-  const number = this[name] instanceof Date ? this[name].getTime() : value
-  assert.ok(typeof number !== 'number' || Number.isFinite(number), `"${name}" in the reply is ${number}`)
+function refuseLoss(name, value) {
+  const given = this[name] instanceof Date ? this[name].getTime() : value
+  const isDropped = ['undefined', 'function', 'symbol'].includes(typeof given)
+  if (isDropped || (typeof given === 'number' && !Number.isFinite(given))) {
+    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; give it a value or null, or leave it out`)
+  }
   return value
 }
 
@@ -27,7 +30,7 @@ for (const file of readdirSync(folder).filter(name => /^turn-.*\.json$/.test(nam
     assert.ok(!isTask || process.env.RUN_SAVED_TASKS === '1', 'this task would call the outside again; RUN_SAVED_TASKS=1 allows it')
 
     const reply = await handle(turn)
-    const json = JSON.stringify(reply, refuseNaN)
+    const json = JSON.stringify(reply, refuseLoss)
 
     const hasClient = ['request', 'open', 'frame'].includes(turn.kind)
     assert.ok((reply.status || 200) < (hasClient ? 500 : 300), `the reply is ${json}`)

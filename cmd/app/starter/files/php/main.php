@@ -43,7 +43,8 @@ try {
     require __DIR__ . '/handler.php';
 
     if ($_SERVER['REQUEST_METHOD'] === 'POST') {
-        $reply = json_encode((object) handle(read_turn()), JSON_THROW_ON_ERROR);
+        $fields = handle(read_turn()) ?? throw new UnexpectedValueException('the handler has returned nothing; return []');
+        $reply = json_encode((object) $fields, JSON_THROW_ON_ERROR);
     } elseif ($_SERVER['REQUEST_URI'] !== '/healthz') {
         http_response_code(404);
     }
