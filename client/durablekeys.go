@@ -88,6 +88,8 @@ type DurableState struct {
 	Values []DurableValue `json:"values"`
 	// Index has all of the key's index entries, sorted by index. Later pages omit it.
 	Index []IndexEntry `json:"index,omitempty"`
+	// AfterErasure is the ID of the key's last erasure before an export; omitted elsewhere, and for a key that was never erased.
+	AfterErasure uint64 `json:"afterErasure,omitempty"`
 	// Next is the cursor of the following values; omitted on the last page. Each page has its own revision.
 	Next string `json:"next,omitempty"`
 }

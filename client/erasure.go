@@ -81,6 +81,8 @@ type ErasedKeysQuery struct {
 type ErasedKeys struct {
 	// KeysBase64 are the erased keys, as the query has them.
 	KeysBase64 []string `json:"keysBase64"`
+	// Erasures has the ID of the last erasure of each of these keys, by its base64.
+	Erasures map[string]uint64 `json:"erasures,omitempty"`
 	// Complete is false if the cluster has forgotten erasures of that period, so that other keys may have been erased too.
 	Complete bool `json:"complete"`
 }

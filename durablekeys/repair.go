@@ -81,6 +81,8 @@ type Repair struct {
 	Alarm time.Time
 	// Index has all index entries of a replacement. Their Key is ignored.
 	Index []IndexEntry
+	// AfterErasure is the ID of the key's last erasure, or 0. A replacement with another is refused. It does not reach the store.
+	AfterErasure uint64
 	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task or a listener.
 	To, Message string
 	// ToGroup is that receiver's group; "" for the key's own.
@@ -131,6 +133,10 @@ type Whole struct {
 	Index    []IndexEntry // in the order of their indexes' names, and then in each index's order
 	Messages []Waiting
 	Tasks    int // with their results
+	// Only a line of a file has the next two. Indexes are those that it names, with or without entries. AfterErasure is the ID
+	// of an erasure that preceded its values, or 0.
+	Indexes      []string
+	AfterErasure uint64
 }
 
 // Exists reports whether the key has values or an alarm.

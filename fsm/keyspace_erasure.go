@@ -78,6 +78,15 @@ func (s *State) IsErasedAfter(group, key string, at time.Time, index uint64) boo
 	return exists && erased.At.isAfter(at, index)
 }
 
+// LastErasure returns the ID of the last erasure of a durable key, which is its index in the log, or 0 if the cluster remembers none.
+func (s *State) LastErasure(group, key string) uint64 {
+	erased, exists := s.erasedKeys.Get(s.ErasureHash(group, key))
+	if !exists {
+		return 0
+	}
+	return erased.At.Index
+}
+
 // ErasuresAfter reports whether the cluster has erased keys after the state with a time and an index, and whether it
 // remembers all of them.
 func (s *State) ErasuresAfter(at time.Time, index uint64) (exist, areRemembered bool) {

@@ -126,8 +126,8 @@ func (w *erasureWorld) storedAlarm(key string) string {
 	return id + due + due + noFailures
 }
 
-// expect runs a command, and checks its exit code, a part of its output, and the changes that it has sent.
-func (w *erasureWorld) expect(line string, wantCode int, wantText, wantChanges string) {
+// expect runs a command, and checks its exit code, a part of its output, and the changes that it has sent. It returns the output.
+func (w *erasureWorld) expect(line string, wantCode int, wantText, wantChanges string) string {
 	var out bytes.Buffer
 	env := map[string]string{"PACELINE_ENDPOINTS": w.url, "PACELINE_LOGIN_FILE": filepath.Join(w.dir, "login.json")}
 	code := cli.Run(w.t.Context(), cli.New(cli.Options{Out: &out, Err: &out, Env: func(name string) string { return env[name] }}), strings.Fields(line))
@@ -139,6 +139,7 @@ func (w *erasureWorld) expect(line string, wantCode int, wantText, wantChanges s
 	if code != wantCode || !strings.Contains(out.String(), wantText) || strings.Join(changes, ", ") != wantChanges {
 		w.t.Errorf("exit code %d after the changes %q:\n%s", code, changes, &out)
 	}
+	return out.String()
 }
 
 func TestDurableEraseNeedsDataOrAnEarlierErasure(t *testing.T) {
@@ -153,7 +154,7 @@ func TestDurableEraseNeedsDataOrAnEarlierErasure(t *testing.T) {
 }
 
 func TestDurableRestoreLeavesErasedKeysOut(t *testing.T) {
-	const first, afterPrompt, afterWrites = 1, 2, 3
+	const first, afterPrompt, afterWrites = 1, 2, 4
 	for name, c := range map[string]struct {
 		erasedBefore  int64 // the query
 		args          string
@@ -221,7 +222,7 @@ func TestDurableRestoreRefusesOverdueAlarms(t *testing.T) {
 }
 
 func TestDurableImportRefusesOverdueAlarmsOverLiveKeys(t *testing.T) {
-	const lines = `{"key":"k1","values":{"n":1}}` + "\n" + `{"key":"k2","alarm":"2020-01-31T12:00:00Z"}` + "\n"
+	const lines = `{"key":"k1","values":{"n":1},"index":{"by-bidder":[],"open":[]}}` + "\n" + `{"key":"k2","alarm":"2020-01-31T12:00:00Z"}` + "\n"
 
 	for name, c := range map[string]struct {
 		args          string

@@ -32,12 +32,12 @@ func (indexedKeys) ReadDurableShard(_ context.Context, _ *fsm.Keyspace, _ int, _
 }
 
 func TestExportsAndImportsHaveIndexEntries(t *testing.T) {
-	const line = `{"key":"alice","values":{"n":1},"index":{"by-bidder":[{"at":["carol",9],"body":5}]}}`
+	const line = `{"key":"alice","values":{"n":1},"index":{"by-bidder":[{"at":["carol",9],"body":5}],"open":[]}}`
 	w := newErasureWorld(t, fsm.LevelDefaults, func(*erasureWorld, int64, *http.Request) {})
 	w.expect("durable export bank", exit.OK, line, "")
 
 	file := filepath.Join(w.dir, "keys.jsonl")
-	if err := os.WriteFile(file, []byte(line+"\n"+`{"key":"old","values":{"n":1}}`), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(line+"\n"+`{"key":"old","values":{"n":1},"index":{"by-bidder":null,"open":null}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 

@@ -45,9 +45,8 @@ type valueDifference struct {
 
 // dryRun prints how keys would change.
 type dryRun struct {
-	out    *output.Printer
-	client *client.Client
-	group  string
+	out      *output.Printer
+	importer *Importer
 	// keepsLive says that keys which exist would be skipped.
 	keepsLive bool
 
@@ -55,7 +54,14 @@ type dryRun struct {
 }
 
 func (d *dryRun) add(ctx context.Context, w *durablekeys.Whole) error {
-	diff, err := compare(ctx, d.client, d.group, w)
+	if !d.importer.IncludesErased {
+		admitted, err := d.importer.admit(ctx, []replacement{{Whole: *w}})
+		if err != nil || len(admitted) == 0 {
+			return err
+		}
+	}
+
+	diff, err := compare(ctx, d.importer, w)
 	switch {
 	case err != nil:
 		return err
@@ -126,13 +132,17 @@ func alarmText(at time.Time) string {
 }
 
 // compare reads a live key, and returns how it differs from w.
-func compare(ctx context.Context, c *client.Client, group string, w *durablekeys.Whole) (*keyDifference, error) {
+func compare(ctx context.Context, m *Importer, w *durablekeys.Whole) (*keyDifference, error) {
 	diff := &keyDifference{NewAlarm: w.Alarm}
 	diff.Key, diff.KeyBase64 = textOrBase64(w.Key)
-	liveValues, liveIndex, err := diff.readLive(ctx, c, group, w.Key)
+	liveValues, liveIndex, err := diff.readLive(ctx, m.Client, m.Group, w.Key)
 	if err != nil {
 		return nil, err
 	}
+	maps.DeleteFunc(liveIndex, func(name, _ string) bool {
+		index, _, _ := strings.Cut(name, " ")
+		return slices.Contains(m.keptIndexes, index) && replacement{Whole: *w}.keeps(index)
+	})
 
 	var index []durablekeys.Value
 	for _, e := range w.Index {

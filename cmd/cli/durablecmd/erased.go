@@ -13,13 +13,21 @@ import (
 // erasedKeys is what the cluster's record of erasures has about some keys.
 type erasedKeys struct {
 	has map[string]bool
+	// ids has the ID of each key's last erasure. It is 0 if the node has release 0.9.0, which neither knows nor asks for one.
+	ids map[string]uint64
 	// isComplete is false if the cluster has forgotten erasures of the period.
 	isComplete bool
 }
 
+// wouldReturn reports whether writing a key could bring back what an erasure has deleted.
+func (e erasedKeys) wouldReturn(w *durablekeys.Whole) bool {
+	isNewer := w.AfterErasure != 0 && w.AfterErasure == e.ids[w.Key]
+	return e.has[w.Key] && w.Exists() && !isNewer
+}
+
 // findErased asks which keys of a group were erased after the state with a time and an index. Both are zero for all erasures.
 func findErased(ctx context.Context, c *client.Client, group string, keys []string, after time.Time, index uint64) (erasedKeys, error) {
-	erased := erasedKeys{has: map[string]bool{}, isComplete: true}
+	erased := erasedKeys{has: map[string]bool{}, ids: map[string]uint64{}, isComplete: true}
 	for chunk := range slices.Chunk(keys, durablekeys.MaxRepairs) {
 		q := client.ErasedKeysQuery{After: after, AfterIndex: index}
 		for _, key := range chunk {
@@ -35,6 +43,7 @@ func findErased(ctx context.Context, c *client.Client, group string, keys []stri
 		for n, key := range chunk {
 			if slices.Contains(found.KeysBase64, q.KeysBase64[n]) {
 				erased.has[key] = true
+				erased.ids[key] = found.Erasures[q.KeysBase64[n]]
 			}
 		}
 	}

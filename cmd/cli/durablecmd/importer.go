@@ -5,6 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
@@ -12,43 +17,59 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// maxUploads is how often a large key is sent, if the cluster loses its earlier parts.
-const maxUploads = 3
+const (
+	// maxUploads is how often a large key is sent, if the cluster loses its earlier parts.
+	maxUploads = 3
+	// maxMerges is how often the index entries of a key are read, if others keep writing it.
+	maxMerges = 20
+	// singleWriters is how many keys that fit into no batch are written at a time.
+	singleWriters = 16
+)
 
 // Importer replaces durable keys whole. It sends small ones in batches, and large ones in parts.
 type Importer struct {
 	Client *client.Client
 	Group  string
+	// IncludesErased writes the keys that the cluster has erased. Otherwise they are left out, and listed in Erased.
+	IncludesErased bool
+	Erased         []string
 	// Replaced counts the keys that were written, and Skipped those whose condition was false.
 	Replaced, Skipped int
 
-	keys    []string
-	pending []client.DurableChange
+	// keptIndexes are those in which a key keeps its live entries, unless its line names them.
+	keptIndexes []string
+
+	pending []replacement
 	bytes   int
+	// mu guards the counts during a flush.
+	mu sync.Mutex
+}
+
+// replacement is a key with the condition of its change.
+type replacement struct {
+	durablekeys.Whole
+	ifRevision *uint64
 }
 
 // Add gives a key the values, the index entries and the alarm of w, now or at the next Flush. Unless ifRevision is nil, the live key must have
 // that revision, or not exist for 0. Each key may be added only once.
 func (m *Importer) Add(ctx context.Context, w *durablekeys.Whole, ifRevision *uint64) error {
-	parts := partsOf(w, ifRevision)
-	size := len(w.Key) + sizeOf(w.Values)
+	size := len(w.Key) + sizeOf(w.Values) + valueOverhead*len(w.Values)
 	for _, e := range w.Index {
 		size += len(e.Index) + len(e.At) + len(e.Body) + indexEntryOverhead
 	}
 
-	isFull := len(m.pending) == durablekeys.MaxRepairs || m.bytes+size > durablekeys.MaxPart
-	if isFull || len(parts) > 1 {
+	if len(m.pending) == durablekeys.MaxRepairs || m.bytes+size > durablekeys.MaxPart {
 		if err := m.Flush(ctx); err != nil {
 			return err
 		}
 	}
 
-	if len(parts) > 1 {
-		return m.count(w.Key, m.upload(ctx, parts))
+	m.pending = append(m.pending, replacement{*w, ifRevision})
+	m.bytes += size
+	if size > durablekeys.MaxPart {
+		return m.Flush(ctx)
 	}
-	m.keys = append(m.keys, w.Key)
-	m.pending = append(m.pending, parts[0])
-	m.bytes += size + valueOverhead*len(w.Values)
 	return nil
 }
 
@@ -59,20 +80,94 @@ const (
 )
 
 // Flush writes the pending keys, and returns the first error.
-func (m *Importer) Flush(ctx context.Context) (err error) {
-	if len(m.pending) == 0 {
-		return nil
+func (m *Importer) Flush(ctx context.Context) error {
+	admitted, err := m.admit(ctx, m.pending)
+	m.pending, m.bytes = nil, 0
+	if err != nil {
+		return err
 	}
 
-	for n, result := range m.Client.ChangeDurableKeys(ctx, m.Group, m.pending...) {
-		err = cmp.Or(err, m.count(m.keys[n], result.Problem))
+	singles, singlesCtx := errgroup.WithContext(ctx)
+	singles.SetLimit(singleWriters)
+	var keys []string
+	var batch []client.DurableChange
+	for _, r := range admitted {
+		switch parts := partsOf(r); {
+		case slices.ContainsFunc(m.keptIndexes, r.keeps):
+			singles.Go(func() error { return m.merge(singlesCtx, r) })
+		case len(parts) > 1:
+			singles.Go(func() error { return m.count(r.Key, m.upload(singlesCtx, parts)) })
+		default:
+			keys = append(keys, r.Key)
+			batch = append(batch, parts[0])
+		}
 	}
-	m.keys, m.pending, m.bytes = nil, nil, 0
+	if err := singles.Wait(); err != nil || len(batch) == 0 {
+		return err
+	}
+
+	for n, result := range m.Client.ChangeDurableKeys(ctx, m.Group, batch...) {
+		err = cmp.Or(err, m.count(keys[n], result.Problem))
+	}
 	return err
+}
+
+// admit returns the keys that may be written, each with the ID of its last erasure, which the cluster asks for.
+func (m *Importer) admit(ctx context.Context, list []replacement) (admitted []replacement, _ error) {
+	var keys []string
+	for _, r := range list {
+		keys = append(keys, r.Key)
+	}
+	erased, err := findErased(ctx, m.Client, m.Group, keys, time.Time{}, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, r := range list {
+		if erased.wouldReturn(&r.Whole) && !m.IncludesErased {
+			m.Erased = append(m.Erased, r.Key)
+			continue
+		}
+		r.AfterErasure = erased.ids[r.Key]
+		admitted = append(admitted, r)
+	}
+	return admitted, nil
+}
+
+// keeps reports whether a line leaves its key's entries in an index alone. Entries end with their key's last value.
+func (r replacement) keeps(index string) bool {
+	return len(r.Values) > 0 && !slices.Contains(r.Indexes, index)
+}
+
+// merge replaces a key together with the live entries that it keeps. It reads them again if the key is written meanwhile.
+func (m *Importer) merge(ctx context.Context, r replacement) error {
+	own := r.Index
+	for range maxMerges {
+		live, err := m.Client.GetDurableKey(ctx, m.Group, r.Key, "", client.WithLimit(1), client.WithFilter("empty", "true"))
+		if err != nil {
+			return fmt.Errorf("key %s: %w", output.Abbreviate(r.Key), err)
+		}
+
+		r.Index, r.ifRevision = slices.Clone(own), &live.Revision
+		for _, e := range live.Index {
+			if r.keeps(e.Index) {
+				r.Index = append(r.Index, durablekeys.IndexEntry{Index: e.Index, At: []byte(e.At), Body: []byte(e.JSON)})
+			}
+		}
+
+		if problem := m.upload(ctx, partsOf(r)); problem == nil || problem.Code != fsm.StaleRevision {
+			return m.count(r.Key, problem)
+		}
+	}
+	return fsm.Errorf(fsm.Conflict, "", "", "key %.100q changes too often to keep its index entries", r.Key).
+		WithHint("import it when it is less busy, or name each of the group's indexes in its line")
 }
 
 // count notes the outcome for a key, and returns an error if it has failed.
 func (m *Importer) count(key string, problem *client.Problem) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
 	switch {
 	case problem == nil:
 		m.Replaced++
@@ -84,25 +179,28 @@ func (m *Importer) count(key string, problem *client.Problem) error {
 	return nil
 }
 
-// upload sends the parts of a key in order. It begins again if the earlier ones are gone.
-func (m *Importer) upload(ctx context.Context, parts []client.DurableChange) (problem *client.Problem) {
+// upload sends the parts of a key in order. It begins again if the earlier ones are gone. If conflicts persist, it returns the
+// first, because only that one says whether the key was written during an erasure.
+func (m *Importer) upload(ctx context.Context, parts []client.DurableChange) (conflict *client.Problem) {
 	for range maxUploads {
+		var problem *client.Problem
 		for _, part := range parts {
 			if problem = m.Client.ChangeDurableKeys(ctx, m.Group, part)[0].Problem; problem != nil {
 				break
 			}
 		}
 		if problem == nil || problem.Code != fsm.Conflict {
-			break
+			return problem
 		}
+		conflict = cmp.Or(conflict, problem)
 	}
-	return problem
+	return conflict
 }
 
 // partsOf returns the changes that replace a key.
-func partsOf(w *durablekeys.Whole, ifRevision *uint64) (parts []client.DurableChange) {
+func partsOf(w replacement) (parts []client.DurableChange) {
 	change := changeOf(w.Key, durablekeys.Stage)
-	change.ID, change.IfRevision = rand.Text(), ifRevision
+	change.ID, change.IfRevision, change.AfterErasure = rand.Text(), w.ifRevision, w.AfterErasure
 
 	start, bytes := 0, 0
 	for n, v := range w.Values {

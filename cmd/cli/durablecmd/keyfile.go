@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -41,8 +42,8 @@ const (
 	lineExample = `write one key in each line, such as {"key":"anna","values":{"balance":95}}`
 )
 
-// LineOf returns the line of a key. Its values keep their spelling, unless that has line breaks.
-func LineOf(state *client.DurableState) []byte {
+// LineOf returns the line of a key. Its values keep their spelling, unless that has line breaks. indexes are those of its group.
+func LineOf(state *client.DurableState, indexes []string) []byte {
 	line := valuejson.AppendString([]byte(`{"key":`), state.Key)
 	if state.KeyBase64 != "" {
 		line = valuejson.AppendString([]byte(`{"keyBase64":`), state.KeyBase64)
@@ -61,36 +62,41 @@ func LineOf(state *client.DurableState) []byte {
 		line = append(append(valuejson.AppendString(line, v.Name), ':'), value...)
 	}
 
-	line = appendIndex(append(line, '}'), state.Index)
+	line = appendIndex(append(line, '}'), state.Index, indexes)
+	if state.AfterErasure != 0 {
+		line = fmt.Appendf(line, `,"afterErasure":%d`, state.AfterErasure)
+	}
 	if state.Alarm != nil {
 		line = valuejson.AppendString(append(line, `,"alarm":`...), alarmText(state.Alarm.At))
 	}
 	return append(line, "}\n"...)
 }
 
-// appendIndex appends the member index as a reply has it, unless there are no entries. They are sorted by index.
-func appendIndex(line []byte, list []client.IndexEntry) []byte {
-	if len(list) == 0 {
+// appendIndex appends the member index as a reply has it. It also names the indexes in which the key has no entries, so that
+// an import removes later ones.
+func appendIndex(line []byte, list []client.IndexEntry, indexes []string) []byte {
+	byIndex := map[string][]string{}
+	for _, e := range list {
+		entry := `{"at":` + e.At
+		if e.JSON != "" {
+			entry += `,"body":` + e.JSON
+		}
+		byIndex[e.Index] = append(byIndex[e.Index], entry+"}")
+	}
+	for _, index := range indexes {
+		if byIndex[index] == nil && len(byIndex) < durablekeys.MaxIndexEntries {
+			byIndex[index] = nil
+		}
+	}
+	if len(byIndex) == 0 {
 		return line
 	}
 
-	for n, e := range list {
-		switch {
-		case n == 0:
-			line = fmt.Appendf(line, `,"index":{%q:[`, e.Index)
-		case e.Index != list[n-1].Index:
-			line = fmt.Appendf(line, `],%q:[`, e.Index)
-		default:
-			line = append(line, ',')
-		}
-
-		line = append(line, `{"at":`+e.At...)
-		if e.JSON != "" {
-			line = append(line, `,"body":`+e.JSON...)
-		}
-		line = append(line, '}')
+	var members []string
+	for _, index := range slices.Sorted(maps.Keys(byIndex)) {
+		members = append(members, fmt.Sprintf("%q:[%s]", index, strings.Join(byIndex[index], ",")))
 	}
-	return append(line, "]}"...)
+	return fmt.Appendf(line, `,"index":{%s}`, strings.Join(members, ","))
 }
 
 // repeatedKeyError marks the error for a key's second line. Its first line has already been passed on.
@@ -165,12 +171,13 @@ func (f *keyFile) parse(line []byte) (*durablekeys.Whole, error) {
 
 	f.keys++
 	w := &durablekeys.Whole{}
-	var keyErr, valuesErr, indexErr, alarmErr error
+	var keyErr, valuesErr, indexErr, alarmErr, erasureErr error
 	w.Key, keyErr = keyOf(fields)
 	w.Values, valuesErr = valuesOf(fields["values"])
-	w.Index, indexErr = indexEntriesOf(fields["index"])
+	w.Indexes, w.Index, indexErr = indexEntriesOf(fields["index"])
 	w.Alarm, alarmErr = alarmOf(fields["alarm"])
-	if err := cmp.Or(keyErr, valuesErr, indexErr, alarmErr); err != nil {
+	w.AfterErasure, erasureErr = erasureOf(fields["afterErasure"])
+	if err := cmp.Or(keyErr, valuesErr, indexErr, alarmErr, erasureErr); err != nil {
 		return nil, err
 	}
 	if len(w.Index) > 0 && len(w.Values) == 0 {
@@ -194,7 +201,7 @@ func fieldsOf(line []byte) (map[string][]byte, error) {
 	fields := map[string][]byte{}
 	for quoted, value := range valuejson.Members(line) {
 		name := valuejson.Unquote(quoted)
-		if !slices.Contains([]string{"key", "keyBase64", "values", "index", "alarm", "export", "keys"}, name) {
+		if !slices.Contains([]string{"key", "keyBase64", "values", "index", "alarm", "afterErasure", "export", "keys"}, name) {
 			return nil, errUnknownField(name)
 		}
 		if fields[name] != nil {
@@ -274,18 +281,25 @@ func valuesOf(object []byte) (values []durablekeys.Value, err error) {
 	return values, entries.CheckSize(len(values), sizeOf(values))
 }
 
-// indexEntriesOf returns the entries of the field index in the form in which they are stored.
-func indexEntriesOf(object []byte) ([]durablekeys.IndexEntry, error) {
+// indexEntriesOf returns the names in the field index, and its entries in the form in which they are stored.
+func indexEntriesOf(object []byte) ([]string, []durablekeys.IndexEntry, error) {
 	indexes, list, err := turnjson.ParseIndex(object)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	change, err := entries.NewIndexChange(indexes, list)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return change.Entries(), nil
+	return indexes, change.Entries(), nil
+}
+
+func erasureOf(value []byte) (id uint64, _ error) {
+	if value != nil && json.Unmarshal(value, &id) != nil {
+		return 0, errors.New("afterErasure must be the whole number that the export has written")
+	}
+	return id, nil
 }
 
 func alarmOf(value []byte) (at time.Time, err error) {

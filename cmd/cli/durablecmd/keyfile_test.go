@@ -93,6 +93,7 @@ func TestMistakesInAKeyFile(t *testing.T) {
 		`{"key":"a","values":{"a":1,"\u0061":2}}`:         `"a" twice`,
 		`{"key":"a","values":{"":1}}`:                     "0 bytes",
 		`{"key":"a","values":{"\ud83d":1}}`:               "not valid Unicode",
+		`{"key":"a","afterErasure":true}`:                 "afterErasure must be",
 		`{"key":"a","alarm":60}`:                          "must be a time",
 		`{"key":"a","alarm":"2030-01-31 12:00"}`:          "must be a time",
 		`{"key":"a","alarm":"2999-01-31T12:00:00Z"}`:      "within ten years",
@@ -114,14 +115,14 @@ func TestAnExportIsImportedAsItWas(t *testing.T) {
 			{Index: "a", At: []byte(`[-1.5,9007199254740993]`)},
 			{Index: "a", At: []byte(`["{\n}",true]`), Body: []byte(`{"n":[]}`)},
 			{Index: "a-", At: []byte(`[0]`), Body: []byte(`[]`)},
-		}},
+		}, Indexes: []string{"a", "a-", "empty"}, AfterErasure: 17},
 		{Key: "\xff\x00", Alarm: time.UnixMilli(1_900_000_000_123).UTC()},
 		{Key: "lines", Values: []durablekeys.Value{{Name: "a", JSON: []byte("[1,\r\n\"\\n \"]")}}, Alarm: time.UnixMilli(0).UTC()},
 	}
 
 	file := bytes.NewBufferString(durablecmd.BeginMark)
 	for _, w := range keys {
-		state := &client.DurableState{Key: w.Key, Values: durablecmd.ViewValues(w.Values)}
+		state := &client.DurableState{Key: w.Key, Values: durablecmd.ViewValues(w.Values), AfterErasure: w.AfterErasure}
 		for _, e := range w.Index {
 			state.Index = append(state.Index, client.IndexEntry{Index: e.Index, At: string(e.At), JSON: string(e.Body)})
 		}
@@ -131,7 +132,7 @@ func TestAnExportIsImportedAsItWas(t *testing.T) {
 		if !w.Alarm.IsZero() {
 			state.Alarm = &client.DurableAlarm{At: w.Alarm}
 		}
-		file.Write(durablecmd.LineOf(state))
+		file.Write(durablecmd.LineOf(state, w.Indexes))
 	}
 	fmt.Fprintf(file, durablecmd.EndMark, len(keys))
 

@@ -130,7 +130,8 @@ func (r *restore) run(ctx context.Context, c *client.Client, group string, b *sa
 }
 
 func (r *restore) transfer(ctx context.Context, c *client.Client, group string, b *savedKeys) error {
-	return transfer{overwrites: true, isDryRun: r.isDryRun}.run(ctx, r.env.Out, c, group, func(take func(*durablekeys.Whole) error) error {
+	t := transfer{overwrites: true, isDryRun: r.isDryRun, includesErased: true} // selects leaves out the keys that were erased after the backup
+	return t.run(ctx, r.env.Out, c, group, func(take func(*durablekeys.Whole) error) error {
 		return b.read(ctx, r.selects, func(w *durablekeys.Whole) error {
 			if !w.Exists() {
 				return nil

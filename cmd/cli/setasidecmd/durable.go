@@ -6,12 +6,10 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/durablecmd"
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // writeDurable replaces each key whole. One that the copy has deleted gets neither values nor an alarm.
-func writeDurable(ctx context.Context, c *client.Client, k *fsm.Keyspace, keys []client.SetAsideKey) (restored, refused int, err error) {
-	importer := durablecmd.Importer{Client: c, Group: k.Durable}
+func writeDurable(ctx context.Context, importer *durablecmd.Importer, keys []client.SetAsideKey) error {
 	for _, key := range keys {
 		liveRevision := uint64(0)
 		if key.Live != nil {
@@ -19,12 +17,10 @@ func writeDurable(ctx context.Context, c *client.Client, k *fsm.Keyspace, keys [
 		}
 
 		if err := importer.Add(ctx, savedWhole(&key), &liveRevision); err != nil {
-			return importer.Replaced, importer.Skipped, err
+			return err
 		}
 	}
-
-	err = importer.Flush(ctx)
-	return importer.Replaced, importer.Skipped, err
+	return importer.Flush(ctx)
 }
 
 func savedWhole(key *client.SetAsideKey) *durablekeys.Whole {

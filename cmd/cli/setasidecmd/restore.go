@@ -15,7 +15,7 @@ import (
 )
 
 // consent says which keys may be written back beside the undone ones.
-type consent struct{ missing, overwrite, lostMessages bool }
+type consent struct{ missing, overwrite, lostMessages, erased bool }
 
 // result counts the keys of a restore.
 type result struct {
@@ -27,6 +27,7 @@ type result struct {
 	Changed      int `json:"skippedChanged"`
 	Ambiguous    int `json:"skippedAmbiguous"`
 	LostMessages int `json:"skippedLostMessages"`
+	Erased       int `json:"skippedErased"`
 }
 
 // choose returns the keys to write, and counts the others. Any durable key may be one side of a transfer: nothing records
@@ -78,8 +79,7 @@ func restore(env *command.Env) *cobra.Command {
 
 			noteUnlisted(env.Out, selected.keys, found)
 			chosen, r := allowed.choose(found, k.IsDurable())
-			r.Restored, r.WrittenMeanwhile, err = writeBack(ctx, env.Out, c, k, chosen)
-			if err != nil {
+			if err := r.writeBack(ctx, env.Out, c, k, chosen, allowed); err != nil {
 				env.Out.Notef("restored %d of %s; fix the error, and run the same command again", r.Restored, format.Count(len(chosen), "key"))
 				return err
 			}
@@ -95,13 +95,14 @@ deletion, the key is deleted again. A key that somebody writes meanwhile is left
 
 Durable keys are written only with --ignore-lost-messages. Each gets its values and its alarm back, as a whole, but not
 its messages and receipts. So a transfer that was under way can be lost or count twice, and so can one with a key that
-is skipped or not selected. The command fails if it has skipped a durable key.
+is skipped or not selected. A key that the cluster has erased is skipped. The command fails if it has skipped a durable key.
 
 Afterwards, "paceline set-aside acknowledge" ends the finding keys_lost.`
 	selected.addFlags(cmd)
 	cmd.Flags().BoolVar(&allowed.missing, "missing", false, "also write missing keys, which a client may have deleted since")
 	cmd.Flags().BoolVar(&allowed.overwrite, "overwrite", false, "also write missing and changed keys; this destroys their later writes")
 	cmd.Flags().BoolVar(&allowed.lostMessages, "ignore-lost-messages", false, "write durable keys, whose messages do not come back; a transfer may then be lost, or count twice")
+	cmd.Flags().BoolVar(&allowed.erased, "include-erased", false, "also write durable keys that the cluster has erased")
 	cmd.Flags().BoolVar(&ignoresSilence, "ignore-silent-nodes", false, "write although nodes that may have newer copies do not respond")
 	return env.Complete(cmd, keyspaceNames)
 }
@@ -117,7 +118,7 @@ func noteUnlisted(out *output.Printer, keys []string, found []client.SetAsideKey
 
 // checkTransfers returns an error if a durable key was skipped, because it may be the other side of a transfer.
 func (r result) checkTransfers(k *fsm.Keyspace, allowed consent) error {
-	skipped := r.WrittenMeanwhile + r.Missing + r.Changed + r.Ambiguous + r.LostMessages
+	skipped := r.WrittenMeanwhile + r.Missing + r.Changed + r.Ambiguous + r.LostMessages + r.Erased
 	switch {
 	case skipped == 0:
 		return nil
@@ -145,6 +146,7 @@ func (r result) print(out *output.Printer, keyspace string) error {
 		{r.Changed, "changed, and maybe written since; write back with --overwrite"},
 		{r.Ambiguous, "the copies disagree; choose one with --copy"},
 		{r.LostMessages, "messages may be lost; write back with --ignore-lost-messages"},
+		{r.Erased, "erased, maybe after the copy was made; write back with --include-erased"},
 	} {
 		if left.count > 0 {
 			text += fmt.Sprintf("skipped %s: %s\n", format.Count(left.count, "key"), left.why)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli/command"
+	"github.com/pacelinehq/paceline/cmd/cli/durablecmd"
 	"github.com/pacelinehq/paceline/cmd/cli/output"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -25,24 +26,32 @@ const (
 )
 
 // writeBack gives keys their saved versions, unless their live revisions have changed since the comparison.
-func writeBack(ctx context.Context, out *output.Printer, c *client.Client, k *fsm.Keyspace, keys []client.SetAsideKey) (restored, refused int, err error) {
-	write := writeOrdinary
-	if k.IsDurable() {
-		write = writeDurable
-	}
-
+func (r *result) writeBack(ctx context.Context, out *output.Printer, c *client.Client, k *fsm.Keyspace, keys []client.SetAsideKey, allowed consent) error {
 	defer out.Progress("")
 	for part := range slices.Chunk(keys, progressEvery) {
-		out.Progress("restored %d of %d keys", restored, len(keys))
+		out.Progress("restored %d of %d keys", r.Restored, len(keys))
 
-		written, left, err := write(ctx, c, k, part)
-		restored += written
-		refused += left
+		var written, refused int
+		var err error
+		if k.IsDurable() {
+			importer := &durablecmd.Importer{Client: c, Group: k.Durable, IncludesErased: allowed.erased}
+			err = writeDurable(ctx, importer, part)
+			written, refused = importer.Replaced, importer.Skipped
+			r.Erased += len(importer.Erased)
+			for _, key := range importer.Erased {
+				out.Notef("left out the erased key %s", output.Abbreviate(key))
+			}
+		} else {
+			written, refused, err = writeOrdinary(ctx, c, k, part)
+		}
+
+		r.Restored += written
+		r.WrittenMeanwhile += refused
 		if err != nil {
-			return restored, refused, err
+			return err
 		}
 	}
-	return restored, refused, nil
+	return nil
 }
 
 // writeOrdinary writes up to [writers] keys at a time, and stops at the first error.

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/keyvalue/store"
 )
@@ -30,7 +31,7 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 
 	c.Complete, c.Stale = true, api.Ageless
 	return c.Stream(func(out *api.Stream) error {
-		lines := durableLines{out: out}
+		lines := durableLines{out: out, group: k.Durable, before: c.Cluster().State()}
 		a.Take = lines.add
 		x.take, x.endShard = a.Add, a.flush
 		if err := x.run(out.Ctx, k); err != nil {
@@ -72,6 +73,9 @@ type durableLines struct {
 	out   *api.Stream
 	page  client.DurableExportPage
 	bytes int
+	group string
+	// before precedes the reading of all keys, so their values are newer than its erasures.
+	before *fsm.State
 }
 
 func (l *durableLines) add(w *durablekeys.Whole) error {
@@ -79,7 +83,7 @@ func (l *durableLines) add(w *durablekeys.Whole) error {
 		return nil
 	}
 
-	item := client.DurableState{DurableKey: viewWholeKey(w), Values: []client.DurableValue{}}
+	item := client.DurableState{DurableKey: viewWholeKey(w), Values: []client.DurableValue{}, AfterErasure: l.before.LastErasure(l.group, w.Key)}
 	l.bytes += len(w.Key)
 	for n, v := range w.Values {
 		item.Values = append(item.Values, client.DurableValue{Name: v.Name, JSON: string(v.JSON)})

@@ -63,7 +63,7 @@ func findErasedKeys(c *api.Call) error {
 		return err
 	}
 
-	out := client.ErasedKeys{KeysBase64: []string{}}
+	out := client.ErasedKeys{KeysBase64: []string{}, Erasures: map[string]uint64{}}
 	_, out.Complete = st.ErasuresAfter(q.After, q.AfterIndex)
 	keys, err := decodeErasedKeys(q.KeysBase64)
 	if err != nil {
@@ -72,6 +72,7 @@ func findErasedKeys(c *api.Call) error {
 	for n, key := range keys {
 		if st.IsErasedAfter(group, string(key), q.After, q.AfterIndex) {
 			out.KeysBase64 = append(out.KeysBase64, q.KeysBase64[n])
+			out.Erasures[q.KeysBase64[n]] = st.LastErasure(group, string(key))
 		}
 	}
 	return c.JSON(http.StatusOK, out)
@@ -211,6 +212,6 @@ func remainingPlaces(st *fsm.State, keyspace string, nodes []durablekeys.NodeEra
 // describeRestores says whether a restore brings erased keys back.
 func describeRestores(st *fsm.State) string {
 	count, limit := st.CountErasedKeys()
-	return fmt.Sprintf("a restore into this cluster leaves out the keys that were erased by name (it remembers %d, of at most %d), "+
-		"but an import or another cluster brings them back", count, limit)
+	return fmt.Sprintf("a restore or an import into this cluster leaves out the keys that were erased by name (it remembers %d, of at most %d), "+
+		"but another cluster, or an import into another group, brings them back", count, limit)
 }
