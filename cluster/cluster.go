@@ -70,7 +70,7 @@ func Open(cfg Config) (*Cluster, error) {
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
 		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run, c.consensus.awaitVoters,
-		c.members.health.run, c.admission.forgetDiscarded, c.presence.watchMembers,
+		c.members.health.run, c.admission.forgetDiscarded, c.presence.watchMembers, failover.watchReach,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
@@ -86,7 +86,7 @@ func Open(cfg Config) (*Cluster, error) {
 		methodReadIndex: hurrying(c.reads.serveReadIndex), methodApplied: hurrying(c.reads.serveApplied), methodTerm: c.peers.serveTerm,
 		methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
 		methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
-		methodTransferred: c.leadership.serveTransferred,
+		methodTransferred: c.leadership.serveTransferred, methodReach: c.peers.serveReach,
 	} {
 		c.Handle(method, h)
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"hash/crc32"
 
@@ -162,12 +163,29 @@ func (g *forkGuard) compare(ctx context.Context, l leaderID, entries []entryID) 
 	term := max(g.raft.status().term, g.replica.State().Term()) // a copied state may be ahead of Raft
 	req := comparison{Node: g.cfg.Name, Term: term, LeaderTerm: l.term, Entries: entries}
 
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	g.pending.Store(&pendingComparison{term: l.term, interrupt: interrupt})
+
 	found, err = callCompare.Ask(ctx, sendWithin(g.peers, g.cfg.Timing.PeerTimeout), l.name, req)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	if len(found) != len(entries) {
 		return nil, errMalformed
 	}
 	return found, nil
+}
+
+// pendingComparison is the call to the leader of a term.
+type pendingComparison struct {
+	term      uint64
+	interrupt context.CancelCauseFunc
+}
+
+// interruptFor ends a call to an earlier leader. If that cannot be dialled, its successor would wait seconds for the turn.
+func (g *forkGuard) interruptFor(l leaderID) {
+	if pending := g.pending.Load(); pending != nil && pending.term < l.term {
+		pending.interrupt(errOutdated)
+	}
 }

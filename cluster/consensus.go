@@ -273,6 +273,15 @@ func (c *consensus) stall(stalled bool) {
 	}
 }
 
+// setAside makes this node fall silent as a leader and as a candidate, or lets it act again. It still votes and follows.
+// Without its streams, its Raft steps down when the lease runs out.
+func (c *consensus) setAside(isAside bool) {
+	c.isAside.Store(isAside)
+	if isAside {
+		c.stream.port.Cut(kindRaft)
+	}
+}
+
 // tellToCampaign sends a follower the last message of a leadership transfer. Raft's own
 // transfer needs its main loop, which waits for the disk.
 func (c *consensus) tellToCampaign(name string) error {

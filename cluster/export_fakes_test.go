@@ -485,3 +485,5 @@ const (
 	LogDamaged, LogComplete, Promises = logDamaged, logComplete, promises
 	Admitted, Confirms, Distrusted    = admitted, confirmed, distrusted
 )
+
+func (*Fake) setAside(bool) {}

@@ -23,6 +23,7 @@ type raftElector interface {
 	campaign(ctx context.Context)
 	stuckFor() time.Duration
 	stall(stalled bool)
+	setAside(isAside bool)
 	setSuccessor(name string)
 	tellToCampaign(name string) error
 }
@@ -34,7 +35,7 @@ type watcher interface {
 }
 
 // failover replaces a leader sooner than Raft's timers would: one whose process has died, and
-// this one when its disk is stuck.
+// this one when its disk is stuck or most voters cannot call it.
 type failover struct {
 	*process
 	raft  raftElector
@@ -115,7 +116,7 @@ func (f *failover) peerAgrees(ctx context.Context, name string) bool {
 // by one, in case it is dead as well.
 func (f *failover) campaignAfterCrash(ctx context.Context, dead string) {
 	all, term := f.raft.servers(), f.raft.status().term
-	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil || f.raft.status().isWithdrawn() {
+	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil || f.raft.status().isWithdrawn() || f.raft.status().isAside {
 		f.waitTurn(ctx, dead, f.cfg.Timing.Heartbeat)
 		return
 	}

@@ -92,6 +92,10 @@ type forkGuard struct {
 	// failingSince is when comparisons with the leader failing began to fail. Both belong to the holder of the turn.
 	failing      clearance
 	failingSince time.Time
+	// pending is the call of the last comparison, which may have ended.
+	pending atomic.Pointer[pendingComparison]
+	// isUndialled says that the last comparison with the awaited leader could not even be sent.
+	isUndialled atomic.Bool
 	// isUnproven says that the last comparison gave no result.
 	isUnproven atomic.Bool
 	// yieldsUntil ends the time in which a comparison keeps this node from asking for votes. It is nil between comparisons.
@@ -161,6 +165,9 @@ func (g *forkGuard) startsOver(req *raft.AppendEntriesRequest) bool {
 
 // clear returns nil once Raft may have a leader's message. A snapshot is always compared first.
 func (g *forkGuard) clear(ctx context.Context, command any) error {
+	l, _ := senderOf(command)
+	g.interruptFor(l)
+
 	select {
 	case g.turn <- struct{}{}:
 		defer func() { <-g.turn }()
@@ -173,12 +180,12 @@ func (g *forkGuard) clear(ctx context.Context, command any) error {
 	if g.passes(command) {
 		return nil
 	}
-	l, _ := senderOf(command)
 	return g.check(ctx, l)
 }
 
 // clearSoon begins a comparison with a leader, unless one is running.
 func (g *forkGuard) clearSoon(l leaderID) {
+	g.interruptFor(l)
 	g.tryTurn(func() {
 		if !g.isCleared(l) {
 			_ = g.check(g.ctx, l) // the next message tries again
@@ -241,6 +248,7 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 	}
 
 	found, err := g.compare(ctx, l, slices.Concat(entries, g.keptFork()))
+	g.isUndialled.Store(errors.Is(err, peer.ErrNotSent))
 	switch {
 	case err == nil:
 		g.failing = clearance{}
@@ -250,6 +258,7 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 		err = g.act(ctx, f, v, state)
 	case errors.Is(err, peer.ErrNotLeader) && l.term < g.raft.status().term:
 		return nil // Raft tells it that it was deposed
+	case errors.Is(err, errOutdated): // no reason to follow without a comparison
 	case g.givesUp(cleared, err):
 		g.log.Debug("following a leader without comparing the logs", "leader", l.name, "error", err)
 		g.isUnproven.Store(true)
@@ -280,6 +289,7 @@ func (g *forkGuard) keptFork() []entryID {
 func (g *forkGuard) yieldTo(leader clearance) (end func()) {
 	if g.awaited != leader {
 		g.awaited, g.awaitedUntil = leader, time.Now().Add(g.cfg.Timing.Stuck)
+		g.isUndialled.Store(false)
 	}
 	if leader.term >= g.raft.status().term {
 		g.yieldsUntil.Store(new(g.awaitedUntil))
@@ -291,7 +301,7 @@ func (g *forkGuard) yieldTo(leader clearance) (end func()) {
 // For a kept fork that is bounded too: only nodes of its own history may be left.
 func (g *forkGuard) yields() bool {
 	until := g.yieldsUntil.Load()
-	isComparing := until != nil && time.Now().Before(*until)
+	isComparing := until != nil && time.Now().Before(*until) && !g.isUndialled.Load()
 	return isComparing || g.isSuspended() || (time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0)
 }
 

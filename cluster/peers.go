@@ -45,6 +45,7 @@ const (
 	methodReset     = "raft.reset"
 	methodTransfer  = "raft.transfer"
 	methodRemoved   = "raft.removed"
+	methodReach     = "raft.reach"
 	methodLagging   = "raft.lagging"
 	methodBye       = "gossip.bye"
 	methodPrepare   = "boot.prepare"
@@ -103,6 +104,12 @@ func (p *peers) RefusesConnections(ctx context.Context, node string) bool {
 
 // BrokenLinks returns the nodes that run, but that this one has not reached directly for a while. It sends nothing.
 func (p *peers) BrokenLinks() []peer.BrokenLink { return p.port.BrokenLinks() }
+
+// BlockedNodes returns the nodes of [Cluster.BrokenLinks] that [Cluster.Call] cannot reach at all. It sends nothing.
+func (p *peers) BlockedNodes() []string { return p.port.BlockedNodes() }
+
+// UndialledWithin returns the nodes to which this one has lately failed to connect for writes or strong reads. It sends nothing.
+func (p *peers) UndialledWithin(d time.Duration) []string { return p.port.UndialledWithin(d) }
 
 // HeardWithin reports whether anything has come from a node lately, even a response that was too late for its call.
 // A node always hears itself.
@@ -209,6 +216,8 @@ type progress struct {
 	Voters   []string `json:"voters,omitempty"`
 	// Problem is why the node's own conditions make it an unhealthy voter. Releases up to 0.7.0 do not send it.
 	Problem string `json:"problem,omitempty"`
+	// IsAside says that the node has given way, because most voters cannot call it.
+	IsAside bool `json:"isAside,omitempty"`
 	// Unreachable says that the node named in the request cannot be dialled.
 	Unreachable bool `json:"unreachable,omitempty"`
 }
@@ -232,6 +241,7 @@ func (p *peers) ownProgress() progress {
 	s := p.raft.status()
 	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
 	mine.WasLed = time.Since(p.replica.asOf()) < runningFor
+	mine.IsAside = s.isAside
 	mine.LacksLog = p.self.role().lacksLog()
 	if leader == "" { // only an election needs them
 		mine.LastTerm = p.raft.lastEntry().term

@@ -37,6 +37,8 @@ type raftState struct {
 	isMirrored atomic.Bool
 	// yielded is the last term in which this node has begun to transfer its leadership.
 	yielded atomic.Uint64
+	// isAside says that this node has given way; see [failover.watchReach].
+	isAside atomic.Bool
 }
 
 // withdrawn is why a node has withdrawn from Raft, and the leader that it has found since.
@@ -73,6 +75,7 @@ func (s *raftState) status() (now raftStatus) {
 			started: true, state: r.State(), commit: r.CommitIndex(), last: r.LastIndex(), term: r.CurrentTerm(),
 			stalled: s.successor.Load() != nil, diskFailure: s.diskFailure(), isMirrored: s.isMirrored.Load(),
 		}
+		now.isAside = s.isAside.Load()
 		now.isYielded = s.yielded.Load() == now.term
 	}
 	return now
@@ -161,6 +164,8 @@ type raftStatus struct {
 	isMirrored  bool
 	// isYielded says that the node has begun to transfer its leadership in this term.
 	isYielded bool
+	// isAside says that the node neither campaigns nor sends appends, because most voters cannot call it.
+	isAside bool
 }
 
 func (s raftStatus) isWithdrawn() bool { return s.diskFailure != nil }

@@ -152,6 +152,8 @@ func (c *consensus) checkTarget(ctx context.Context, node string) error {
 			return unready
 		case its.Outside:
 			return fmt.Errorf("node %s has not rejoined yet, or its disk has failed", node)
+		case its.IsAside:
+			return fmt.Errorf("most voters cannot connect to the peer port of node %s", node)
 		case its.Last >= last:
 			return nil
 		}

@@ -365,7 +365,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	if heartbeat && !t.gate.isShut(id) {
 		t.pacer.holdHeartbeat(string(id))
 	}
-	if now := t.raft.status(); now.stalled || now.isWithdrawn() { // followers must not take a stuck leader for a healthy one
+	if now := t.raft.status(); now.stalled || now.isAside || now.isWithdrawn() { // followers must not take such a leader for a healthy one
 		return errStalled
 	}
 	if !heartbeat {
