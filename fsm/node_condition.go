@@ -33,13 +33,15 @@ const (
 	ConditionReplicaUnchecked ConditionType = "replica_unchecked"
 	ConditionReplicaSetAside  ConditionType = "replica_set_aside"
 	ConditionReplicaDiffers   ConditionType = "replica_differs"
+	// ConditionPeerPortBlocked is used from [LevelLoad] on.
+	ConditionPeerPortBlocked ConditionType = "peer_port_blocked"
 )
 
 // NodeCondition is a fault of a node that is still reachable.
 type NodeCondition struct {
 	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "store_full",
 	// "store_set_aside", "memory_low", "memory_full", "resources_exhausted", "driver_down", "port_not_open", "replica_repaired",
-	// "replica_waiting", "replica_unchecked", "replica_set_aside" or "replica_differs".
+	// "replica_waiting", "replica_unchecked", "replica_set_aside", "replica_differs" or "peer_port_blocked".
 	Type ConditionType `json:"type"`
 	// Subject is the name of the driver, the number of the port, or the directory of a damaged store; empty for other types.
 	Subject string `json:"subject,omitempty"`
@@ -55,7 +57,7 @@ const maxConditions = 32
 // conditionTypes are the known types, in the order in which a node's conditions are listed: causes before their effects.
 var conditionTypes = []ConditionType{
 	ConditionResourcesExhausted, ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull,
-	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow, ConditionStoreSetAside,
+	ConditionPeerPortBlocked, ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow, ConditionStoreSetAside,
 	ConditionReplicaWaiting, ConditionReplicaDiffers, ConditionReplicaSetAside, ConditionReplicaUnchecked, ConditionReplicaRepaired,
 }
 
@@ -131,9 +133,9 @@ func (n *Node) LaunchObstacle(driver string) (NodeCondition, bool) {
 // A keyspace in memory does not need the disk.
 func (n *Node) ReplicaObstacle(k *Keyspace) (NodeCondition, bool) {
 	if k.InMemory {
-		return n.Condition(ConditionStoreDamaged, ConditionStoreClosed, ConditionLogNotApplied)
+		return n.Condition(ConditionStoreDamaged, ConditionStoreClosed, ConditionLogNotApplied, ConditionPeerPortBlocked)
 	}
-	return n.Condition(ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull, ConditionLogNotApplied)
+	return n.Condition(ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull, ConditionLogNotApplied, ConditionPeerPortBlocked)
 }
 
 // servesShards reports whether the node can respond to requests for its shards. With a full disk it can still read.

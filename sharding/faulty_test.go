@@ -97,6 +97,8 @@ func TestWhichConditionsMoveReplicas(t *testing.T) {
 		{fsm.ConditionDiskFull, time.Minute, true, false},
 		{fsm.ConditionStoreClosed, time.Minute, true, true},
 		{fsm.ConditionLogNotApplied, time.Minute, false, true},
+		{fsm.ConditionPeerPortBlocked, time.Minute, false, true},
+		{fsm.ConditionPeerPortBlocked, time.Minute, true, true},
 		{fsm.ConditionDiskLow, time.Minute, false, false},
 		{fsm.ConditionDriverDown, time.Minute, false, false},
 	} {

@@ -37,15 +37,25 @@ func changedOutages(s *fsm.State, now time.Time, p *prober) (begin, end []string
 			switch {
 			case i.State.Terminal():
 			case i.Outage.IsOngoing():
-				if !p.isSilent(i.Node) {
+				if !p.isSilent(i.Node) && !isBlocked(s, i.Node) {
 					end = append(end, id)
 				}
-			case p.isUnreachable(i.Node) && !isExpectedBack(s, i.Node, now):
+			case (p.isUnreachable(i.Node) || isBlocked(s, i.Node)) && !isExpectedBack(s, i.Node, now):
 				begin = append(begin, id)
 			}
 		}
 	}
 	return begin, end
+}
+
+// isBlocked reports whether most nodes cannot call a node, although the leader may still have a connection to it.
+func isBlocked(s *fsm.State, node string) bool {
+	n, exists := s.Nodes.Get(node)
+	if !exists {
+		return false
+	}
+	_, has := n.Condition(fsm.ConditionPeerPortBlocked)
+	return has
 }
 
 // isExpectedBack reports whether a node has announced its absence. In a restart its shards have moved already, and in

@@ -296,6 +296,32 @@ func TestANewLeaderGivesNoKeysToASilentOwner(t *testing.T) {
 	})
 }
 
+// The leader's own probes pass throughout.
+func TestABlockedNodeLosesItsLeadsAndKeys(t *testing.T) {
+	inDurableFleet(t, "", func(t *testing.T, f *durableFleet) {
+		isPlannedToLead := func() bool {
+			return slices.ContainsFunc(f.State().ReplicasOf("lots-data"), func(row fsm.Replicas) bool { return row.Target[0] == "n1" })
+		}
+
+		blocked := []fsm.NodeCondition{{Type: fsm.ConditionPeerPortBlocked}}
+		f.Must(fsm.RecordConditions{Node: "n1", Incarnation: 1, Conditions: blocked, Term: fsmtest.Term})
+		for _, wait := range []time.Duration{2 * time.Second, 40 * time.Second} {
+			f.keep(working, wait)
+			f.wantOwner("while it is blocked", false)
+			if isPlannedToLead() {
+				t.Errorf("after %s, n1 is planned to lead", wait)
+			}
+		}
+
+		f.Must(fsm.RecordConditions{Node: "n1", Incarnation: 1, Term: fsmtest.Term})
+		f.keep(working, 40*time.Second)
+		f.wantOwner("afterwards", true)
+		if !isPlannedToLead() {
+			t.Error("n1 is not planned to lead again")
+		}
+	})
+}
+
 func (f *durableFleet) crash(id string) {
 	f.Must(fsm.ReportInstances{Node: id, NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: id, State: fsm.Failed}}})
 }

@@ -28,9 +28,9 @@ func (n *Node) newConditions() error {
 	nodes := remote.NewConditions(n.cluster)
 	nodes.Serve(func(leaderIndex uint64) conditions.Report {
 		progress.LeaderHas(leaderIndex)
-		return conditions.Report{Incarnation: n.row.Incarnation, Conditions: n.conditions()}
+		return conditions.Report{Incarnation: n.row.Incarnation, Conditions: n.conditions(), Blocked: n.cluster.BlockedNodes()}
 	})
-	n.cluster.WhileLeader("node conditions", conditions.NewRecorder(n.cluster, nodes, n.log).Run)
+	n.cluster.WhileLeader("node conditions", conditions.NewRecorder(n.row.Name, n.cluster, nodes, n.log).Run)
 	return nil
 }
 

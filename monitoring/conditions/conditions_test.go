@@ -73,7 +73,9 @@ func start(t *testing.T, checks ...conditions.Check) *world {
 
 	var wg sync.WaitGroup
 	wg.Go(func() { w.monitor.Run(t.Context()) })
-	wg.Go(func() { _ = conditions.NewRecorder(w, w, slog.New(slog.DiscardHandler)).Run(t.Context(), fsmtest.Term) })
+	wg.Go(func() {
+		_ = conditions.NewRecorder("n1", w, w, slog.New(slog.DiscardHandler)).Run(t.Context(), fsmtest.Term)
+	})
 	t.Cleanup(wg.Wait)
 	return w
 }

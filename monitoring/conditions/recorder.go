@@ -22,6 +22,8 @@ const (
 type Report struct {
 	Incarnation uint64              `json:"incarnation"`
 	Conditions  []fsm.NodeCondition `json:"conditions,omitempty"`
+	// Blocked names the running nodes that this one has been unable to call for a while.
+	Blocked []string `json:"blocked,omitempty"`
 }
 
 // Nodes asks all nodes for their conditions.
@@ -37,16 +39,17 @@ type Cluster interface {
 }
 
 // Recorder copies the conditions of all nodes into the replicated state. It runs on the leader, and remembers
-// nothing between rounds. A node that does not respond keeps its conditions.
+// nothing between rounds. A node that does not respond keeps the conditions that it has reported.
 type Recorder struct {
+	node    string
 	cluster Cluster
 	nodes   Nodes
 	log     *slog.Logger
 }
 
-// NewRecorder returns a recorder.
-func NewRecorder(c Cluster, nodes Nodes, log *slog.Logger) *Recorder {
-	return &Recorder{cluster: c, nodes: nodes, log: log}
+// NewRecorder returns the recorder of a node.
+func NewRecorder(node string, c Cluster, nodes Nodes, log *slog.Logger) *Recorder {
+	return &Recorder{node: node, cluster: c, nodes: nodes, log: log}
 }
 
 // Run records conditions until ctx ends.
@@ -65,12 +68,17 @@ func (r *Recorder) round(ctx context.Context, s *fsm.State, term uint64) {
 
 	for name, n := range s.Nodes.All() {
 		// The report of a newer process counts: its fault may be what keeps it from registering.
-		report, responded := reports[name]
-		if !responded || report.Incarnation < n.Incarnation {
-			continue
+		list := n.Conditions
+		if report, responded := reports[name]; responded && report.Incarnation >= n.Incarnation {
+			list = report.Conditions
 		}
 
-		list := fsm.NormalizeConditions(report.Conditions)
+		// A blocked leader keeps its shards, because the nodes that cannot call it could not confirm their reads.
+		if s.Level() >= fsm.LevelLoad && n.State != fsm.NodeStateDown {
+			list = withBlocked(list, name != r.node && isBlocked(s, n, reports))
+		}
+
+		list = fsm.NormalizeConditions(list)
 		if !slices.EqualFunc(list, n.Conditions, fsm.NodeCondition.Same) {
 			r.record(ctx, fsm.RecordConditions{Node: name, Incarnation: n.Incarnation, Conditions: list, Term: term})
 		}

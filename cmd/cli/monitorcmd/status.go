@@ -260,7 +260,7 @@ func changeView(out *output.Printer) output.View[client.SizeChange] {
 var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
 	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside,
-	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen, fsm.ConditionResourcesExhausted,
+	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen, fsm.ConditionResourcesExhausted, fsm.ConditionPeerPortBlocked,
 	fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
 	fsm.ConditionReplicaRepaired, fsm.ConditionReplicaWaiting, fsm.ConditionReplicaUnchecked, fsm.ConditionReplicaSetAside, fsm.ConditionReplicaDiffers,
 }
