@@ -89,8 +89,8 @@ func identityOf(p *client.StatusProblem) identity { return identity{p.Code, p.Na
 // redirectingHint returns the hint for a finding that would send users to a group's logs or to a voter although its cause lies
 // elsewhere; "" for other findings.
 func (d *diagnosis) redirectingHint(id identity, causes map[identity]identity) string {
-	if cause := causes[id]; id.code == "quorum_at_risk" && cause.code == string(LargePacketsLost) {
-		return d.linksTo(cause.name, LargePacketsLost).hint()
+	if cause := causes[id]; id.code == "quorum_at_risk" && (cause.code == string(LargePacketsLost) || cause.code == string(PeerPortBlocked)) {
+		return d.linksTo(cause.name, LinkFault(cause.code)).hint()
 	}
 
 	isAboutRequests := slices.Contains(requestFaults, id.code)
@@ -119,11 +119,11 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "stale_state":
 		return d.firstFound("", "no_leader")
 	case "quorum_at_risk":
-		return cmp.Or(d.faultOf(d.failedVoters(), nodeFaults), d.lostPacketsFrom(d.failedVoters()))
+		return cmp.Or(d.faultOf(d.failedVoters(), nodeFaults), d.lostPacketsFrom(d.failedVoters()), d.blockedOf(d.failedVoters()))
 	case "node_down", "node_unreachable":
 		return d.firstFound(id.name, string(PeerPortBlocked), string(LargePacketsLost))
 	case string(fsm.ConditionLogNotApplied):
-		return d.firstFound(id.name, diskSlow)
+		return cmp.Or(d.firstFound(id.name, diskSlow), d.firstFound(d.undialledVoter(id.name), string(PeerPortBlocked)))
 	case string(fsm.ConditionStoreFull):
 		return d.firstFound(id.name, string(fsm.ConditionDiskFull))
 	case "key_requests_failing":
@@ -134,7 +134,8 @@ func (d *diagnosis) causeOf(id identity) identity {
 		k := d.keyspaceNamed(id.name)
 		return cmp.Or(d.faultOf(slices.Sorted(maps.Keys(k.faulty)), nodeFaults), d.firstFound(k.Owners, groupNotServing))
 	case "last_copy_damaged", "writes_refused", "replicas_missing":
-		return d.faultOf(slices.Sorted(maps.Keys(d.keyspaceNamed(id.name).faulty)), nodeFaults)
+		faulty := slices.Sorted(maps.Keys(d.keyspaceNamed(id.name).faulty))
+		return cmp.Or(d.faultOf(faulty, nodeFaults), d.blockedOf(faulty))
 	case "replicas_catching_up":
 		return d.faultOf(d.laggingNodesOf(id.name), []string{diskSlow, replicaSlow, nodeFlapping, nodeRestarting})
 	case durableKeysDown:
@@ -325,6 +326,11 @@ func (d *diagnosis) faultOf(nodes, codes []string) identity {
 		}
 	}
 	return identity{}
+}
+
+// blockedOf returns the finding of the first of some nodes whose peer port is blocked, or zero.
+func (d *diagnosis) blockedOf(nodes []string) identity {
+	return d.faultOf(nodes, []string{string(PeerPortBlocked)})
 }
 
 // firstFound returns the first of some codes that was reported for a name, or zero.

@@ -20,6 +20,7 @@ func (d *diagnosis) lastHeard() time.Time {
 func noLeader(d *diagnosis) {
 	const effect = "no leader: nothing can be changed, started or replaced"
 	q := d.Cluster.Quorum
+	blocked := d.linksTo(d.Node, PeerPortBlocked)
 
 	switch {
 	case d.Cluster.Leader != "":
@@ -32,6 +33,8 @@ func noLeader(d *diagnosis) {
 	case d.State.Index() == 0:
 		d.report("", d.lastHeard(), "start the other nodes, and check this node's --join and --bootstrap-expect",
 			"node %s has no leader and no state: it has not joined a cluster yet%s", d.Node, because(d.Cluster.Problem))
+	case len(blocked.from) > 0 && len(d.unreachedVoters()) == 0:
+		d.report("", d.lastHeard(), blocked.hint(), "%s; %s cannot connect to node %s, and may have a leader without it", effect, listNames(blocked.from), d.Node)
 	case len(d.unreachedVoters()) > 0:
 		d.report("", d.lastHeard(), "repair the network; the other nodes may have a leader: paceline status --endpoint ADDRESS",
 			"%s; node %s is cut off from running voters (%s)", effect, d.Node, listNames(d.unreachedVoters()))

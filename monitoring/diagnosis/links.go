@@ -17,6 +17,9 @@ const (
 	InstancePortBlocked LinkFault = "instance_port_blocked"
 )
 
+// UndialledFor is how long a node reports a failed connection. That outlasts the condition that the failure has caused.
+const UndialledFor = 15 * time.Second
+
 // BrokenLink is an address of a running node that the reporting node cannot reach.
 type BrokenLink struct {
 	To    string    `json:"to"`
@@ -134,4 +137,45 @@ func (d *diagnosis) unreachedVoters() (names []string) {
 		}
 	}
 	return names
+}
+
+// undialledVoter returns a voter that may lead, and to which a node has lately failed to connect; "" for none.
+func (d *diagnosis) undialledVoter(node string) string {
+	report := d.Reports[node]
+	if !report.IsRecent(d.Now) {
+		return ""
+	}
+
+	for _, name := range report.Undialled {
+		if n := d.nodeNamed[name]; n != nil && n.isVoter && n.isAlive {
+			return name
+		}
+	}
+	return ""
+}
+
+// undialledHint is the remedy for a node that cannot connect to a running voter; "" for other nodes. A restart would not help.
+func (d *diagnosis) undialledHint(node string) string {
+	voter := d.undialledVoter(node)
+	if voter == "" {
+		return ""
+	}
+	return fmt.Sprintf("check the firewalls and routes from %s to the peer port of node %s, to which it cannot connect", node, voter)
+}
+
+// unregisteredHint is the remedy for a node that is down although it runs, because it cannot call the leader; "" for other nodes.
+func (d *diagnosis) unregisteredHint(n *node) string {
+	if !n.isDown() || !n.isAlive {
+		return ""
+	}
+
+	hint := d.undialledHint(n.name)
+	if links := d.linksTo(d.Cluster.Leader, PeerPortBlocked); hint == "" && len(links.from) > 0 {
+		links.from = []string{n.name} // a node that is down is not asked for its report
+		hint = links.hint()
+	}
+	if hint == "" {
+		return ""
+	}
+	return "it is running, but has not registered with the leader: " + hint
 }

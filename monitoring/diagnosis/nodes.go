@@ -23,6 +23,7 @@ type node struct {
 	since      time.Time
 	reason     string
 	isVoter    bool
+	isAlive    bool // gossip or a call has lately shown that its process runs
 	isSick     bool // it is a voter that is alive, but not healthy
 	instances  int  // that have not terminated
 	conditions []fsm.NodeCondition
@@ -88,6 +89,7 @@ func (d *diagnosis) collectNodes() {
 		hasFailedCall := d.FailedAt[m.Name].After(since) && d.Now.Sub(d.FailedAt[m.Name]) <= reportMaxAge
 		isSilent := hasFailedCall && d.Now.Sub(since) >= silentAfter
 		isUnreachable = isUnreachable || (m.Problem != "" && isSilent)
+		n.isAlive = m.Status == "alive"
 		n.isSick = m.Problem != "" && m.Status == "alive" && !isUnreachable
 		if isUnreachable && !n.isDown() {
 			n.state, n.since = client.NodeUnreachable, since
@@ -107,7 +109,7 @@ func restartHint(name string) string {
 
 // absentHint is the remedy for a node that is down or unreachable. A restart alone does not always bring it back.
 func (d *diagnosis) absentHint(n *node) string {
-	if hint := d.cutOffHint(n.name); hint != "" {
+	if hint := cmp.Or(d.cutOffHint(n.name), d.unregisteredHint(n)); hint != "" {
 		return hint
 	}
 
@@ -290,6 +292,9 @@ func nodeCondition(d *diagnosis) {
 			hint := strings.ReplaceAll(texts.hint, "NODE", n.name)
 			if kind == fsm.ConditionStoreDamaged {
 				hint = cmp.Or(d.damageAdvice(n), hint)
+			}
+			if kind == fsm.ConditionLogNotApplied {
+				hint = cmp.Or(d.undialledHint(n.name), d.cutOffHint(n.name), hint)
 			}
 			message := strings.Join(messages, "; ")
 			if keys, disk, isKnown := d.keysOnDisk(n); kind == fsm.ConditionStoreFull && isKnown {
