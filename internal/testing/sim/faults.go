@@ -117,7 +117,7 @@ func drawDuration(k FaultKind, rng *rand.Rand) time.Duration {
 		from, upTo = 100*time.Millisecond, 3*time.Second
 	case StallDisk, Freeze:
 		from, upTo = 300*time.Millisecond, 4*time.Second
-	case AddNode, RemoveNode, DrainNode:
+	case AddNode, RemoveNode, DrainNode, WallLeader:
 		from, upTo = 4*time.Second, 12*time.Second
 	case Transfer, EndInstance, NewVersion:
 		return 0

@@ -91,6 +91,8 @@ func (i *injection) inject() {
 		i.degradeDisk()
 	case SlowReads, FailingReads, FlippedBits:
 		i.degradeReads()
+	case WallLeader, WallFollower:
+		i.wall()
 	case FailLaunches:
 		i.failLaunches()
 	case AddNode, RemoveNode:

@@ -61,6 +61,13 @@ func (f *netFaults) isolates(m *machine) bool {
 	})
 }
 
+// walls reports whether a fault drops the new connections to a machine.
+func (f *netFaults) walls(m *machine) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.active, func(e *netFault) bool { return e.path(m, m).DropsDials })
+}
+
 // apply sets every path to the combination of all faults. Call it also after a
 // machine was added or has changed its address.
 func (f *netFaults) apply() {

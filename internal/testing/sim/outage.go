@@ -18,11 +18,19 @@ const (
 
 // Outages lists the kinds of fault that [Options.Outage] accepts.
 func Outages() []FaultKind {
-	return []FaultKind{StallDisk, FullDisk, Isolate, PowerNode, FailLaunches, PowerMajority, KillLeader}
+	return []FaultKind{StallDisk, FullDisk, Isolate, PowerNode, FailLaunches, PowerMajority, KillLeader, WallLeader}
 }
 
 // outageTime is how long an outage lasts: long enough for several checks after nameWithin.
 const outageTime = nameWithin + 15*time.Second
+
+// outageLength is outageTime, and the time that a wall needs for its restarts.
+func (w *World) outageLength() time.Duration {
+	if w.opt.Outage == WallLeader {
+		return outageTime + time.Duration(w.opt.Nodes-2)*wallRestartGap
+	}
+	return outageTime
+}
 
 // steadyGroup is the group that FailLaunches hits. No client, policy or rollout changes it.
 func steadyGroup() fsm.Group {
@@ -62,10 +70,10 @@ func (w *World) groups() []fsm.Group {
 	return list
 }
 
-// runOutage injects one long fault under a light load, and checks that status names its effects.
+// runOutage injects one long fault under a light load, and checks that the other nodes serve and that status names its effects.
 func (w *World) runOutage(ctx context.Context) {
 	// The clients and the check end before the fault does, so they never see its recovery.
-	load, cancel := context.WithTimeout(ctx, outageTime-time.Second)
+	load, cancel := context.WithTimeout(ctx, w.outageLength()-time.Second)
 	defer cancel()
 
 	var wg sync.WaitGroup
@@ -75,13 +83,14 @@ func (w *World) runOutage(ctx context.Context) {
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.watchStatus(load, w.outageTroubles) })
+	wg.Go(func() { w.watchService(load) })
 
 	w.injectFaults(ctx, []Fault{w.drawOutage(w.newRand(3))})
 	wg.Wait()
 }
 
 func (w *World) drawOutage(rng *rand.Rand) Fault {
-	return Fault{Kind: w.opt.Outage, For: outageTime, Pick: uint64(rng.Uint32()), Variant: uint64(rng.Uint32()), OnLeader: rng.IntN(3) == 0}
+	return Fault{Kind: w.opt.Outage, For: w.outageLength(), Pick: uint64(rng.Uint32()), Variant: uint64(rng.Uint32()), OnLeader: rng.IntN(3) == 0}
 }
 
 // failLaunches ends the instances of steadyGroup, and lets no new one start for the fault's duration.

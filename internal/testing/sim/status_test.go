@@ -18,6 +18,7 @@ func TestOutages(t *testing.T) {
 		sim.KillLeader:    {sim.NodeMissing, sim.NoSpareVoter, sim.ReplicasMissing},
 		sim.FailLaunches:  {sim.InstancesMissing},
 		sim.PowerMajority: {sim.WritesFail},
+		sim.WallLeader:    {sim.WritesFail, sim.KeysFail, sim.NoSpareVoter, sim.ReplicasMissing},
 	}
 	for k, outage := range sim.Outages() {
 		t.Run(strings.ReplaceAll(string(outage), " ", "-"), func(t *testing.T) {

@@ -168,7 +168,7 @@ func (w *World) machineTroubles(members []*machine) (list []Trouble) {
 			list = append(list, Trouble{DiskIsFull, m.name})
 		case isStalled:
 			list = append(list, Trouble{DiskIsStalled, m.name})
-		case w.netFaults.isolates(m): // its clients' errors are the trouble
+		case w.netFaults.isolates(m), w.netFaults.walls(m) && w.opt.Outage == WallLeader: // its clients' errors are the trouble
 		case m.nonVoter:
 			working++
 		default:

@@ -120,6 +120,7 @@ type World struct {
 	removalPending atomic.Bool               // a removal has begun whose outcome is not known
 	launchesFail   atomic.Bool               // instances of steadyGroup cannot start
 	linkFault      atomic.Pointer[linkFault] // that of the Repair, once it has begun
+	isWallRising   atomic.Bool               // nodes are being restarted beside a wall, and a minority may lack service
 	opt            Options
 	net            *simnet.Network
 	machines       []*machine

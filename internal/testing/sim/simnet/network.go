@@ -28,6 +28,9 @@ type Path struct {
 	// CutStreams holds back stream data and new connections, as a network that
 	// loses every packet does. They arrive once the path heals.
 	CutStreams bool
+	// DropsDials loses the attempts to open a connection, as a firewall does. Open connections, and those that the
+	// other host opens, work.
+	DropsDials bool
 	// CutPackets drops every packet (gossip).
 	CutPackets bool
 	// MaxWrite, unless 0, holds a stream back from its first larger write on, as a path with a wrong MTU does.
@@ -256,7 +259,7 @@ func (n *Network) reachable(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out, back := n.paths[[2]string{from, to}], n.paths[[2]string{to, from}]
-	return !out.CutStreams && !back.CutStreams && !n.poweredOff[to]
+	return !out.DropsDials && !out.CutStreams && !back.CutStreams && !n.poweredOff[to]
 }
 
 // connect opens a stream to a listener, or refuses it.
@@ -345,6 +348,7 @@ var errReset = &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 func (p Path) Combine(q Path) Path {
 	return Path{
 		CutStreams: p.CutStreams || q.CutStreams,
+		DropsDials: p.DropsDials || q.DropsDials,
 		CutPackets: p.CutPackets || q.CutPackets,
 		MaxWrite:   max(p.MaxWrite, q.MaxWrite),
 		Loss:       1 - (1-p.Loss)*(1-q.Loss),

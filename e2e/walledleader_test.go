@@ -1,0 +1,79 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// wall drops the new connections from some nodes to a node's peer port, as a firewall does that is switched on later.
+func (w *network) wall(to *node, from ...*node) {
+	w.t.Helper()
+	for _, n := range from {
+		w.drop(n, to, "-p", "tcp", "--dport", "7701", "--syn")
+	}
+}
+
+// advisesNoRestart is the check that no finding about a node advises restarting it.
+func advisesNoRestart(st *client.Status) error {
+	for _, p := range slices.Concat(st.Problems, st.Warnings) {
+		if p.Kind == client.ProblemNode && strings.Contains(p.Hint, "restart") {
+			return fmt.Errorf("%s advises a restart: %+v", st.Node, p)
+		}
+	}
+	return nil
+}
+
+// TestWalledLeaderGivesWay restarts both followers behind a firewall at the leader. Writes and turns succeed at both
+// while the firewall stays, and the old leader leads again when it is gone.
+func TestWalledLeaderGivesWay(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f := startWiredKeys(t, "bank")
+	f.cli("deploy", "bank", bankProgram, "--shard-key", "path:2", "--turns", "--min", "3", "--max", "3", "--bake", "100ms", "--watch", "0")
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 8})
+	f.settled("bank-data", len(f.nodes))
+
+	walled := f.leader()
+	others := f.others(walled)
+	f.network.wall(walled, others...)
+	for _, n := range others {
+		n.term()
+		n.start()
+	}
+
+	began := time.Now()
+	ledger := newPaymentLedger(t, others)
+	eventually(t, settleDeadline, "writes at both followers", func() error {
+		if err := statusHolds(others, advisesNoRestart); err != nil && strings.Contains(err.Error(), "advises") {
+			t.Error(err)
+		}
+		return errors.Join(writeAllShards(others[0], nil), writeAllShards(others[1], nil))
+	})
+	ledger.expectFailuresAt(others...)
+	ledger.begin()
+	ledger.awaitResponses(everyClient)
+	ledger.audit()
+	t.Logf("writes and turns have succeeded %.1f s after the second restart", time.Since(began).Seconds())
+
+	if isFull() {
+		awaitStatus(t, "named", namedWithin, f.nodes, says("peer_port_blocked", "cannot reach "+walled.name))
+		must(t, statusHolds(f.nodes, advisesNoRestart))
+	}
+
+	f.network.join(walled)
+	eventually(t, settleDeadline, "the old leader leads again", func() error {
+		ctx, cancel := others[0].ctx(attemptDeadline)
+		defer cancel()
+		_, err := others[0].cli().TransferLeadership(ctx, walled.name)
+		return err
+	})
+}
