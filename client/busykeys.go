@@ -20,9 +20,9 @@ type BusyKey struct {
 	Key string `json:"key"`
 	// KeyBase64 is the base64-encoded key, if it is not text. Key then has U+FFFD for each invalid byte.
 	KeyBase64 string `json:"keyBase64,omitempty"`
-	// Turns counts its requests, messages and alarms. GET and HEAD skip the key's queue, and do not count.
+	// Turns counts its requests, messages and alarms, and the questions that it has got. GET and HEAD do not count.
 	Turns int `json:"turns"`
-	// WaitedSeconds adds up the times that they have waited in the queue, also those that have given up or are still waiting.
+	// WaitedSeconds adds up the times that its turns have waited in the queue, also those that have given up or are still waiting.
 	WaitedSeconds float64 `json:"waitedSeconds"`
 	// Queued counts those that are waiting now. One sender's messages count as one.
 	Queued int `json:"queued"`

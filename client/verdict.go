@@ -42,7 +42,7 @@ type Verdict struct {
 type VerdictRow struct {
 	// Kind is request, or another kind of turn, such as alarm or task.
 	Kind string `json:"kind"`
-	// Stage is queue, program or commit. It is absent for the whole time that a client waits.
+	// Stage is queue, program, commit, or asking:GROUP for the wait for that group's answers. It is absent for the whole time that a client waits.
 	Stage string `json:"stage,omitempty"`
 	// Instance and Node are set if the row has only the work of one instance.
 	Instance string `json:"instance,omitempty"`

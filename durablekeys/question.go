@@ -18,6 +18,9 @@ const (
 // NoAnswer is the kind of error of a turn whose question has failed. The turn has changed nothing, and its program is not at fault.
 const NoAnswer fsm.Kind = "no_answer"
 
+// AskingStage begins the name of the stage in which a turn waits for a group's answers. The group's name follows.
+const AskingStage = "asking:"
+
 // Question is one that a turn asks.
 type Question struct {
 	// ID is that of the question's turn. Package turns sets it.

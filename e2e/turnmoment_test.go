@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -101,5 +102,39 @@ func wantOwnPrices(s *installation, method, key string) {
 		if item != strconv.Itoa(int(price)) {
 			s.t.Errorf("%s %s has got the lines %s", method, key, text)
 		}
+	}
+}
+
+// accountsHandler asks the key anna at each request to an order. Anna also serves her own clients.
+const accountsHandler = `
+def handle(turn):
+    if turn["key"] == "order" and not turn["reads"]:
+        return {"read": {"key": "anna"}}
+    return {"status": 200}
+`
+
+func TestAVersionThatRefusesQuestionsIsRolledBack(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	s := startHandlerWith(t, "handles: [questions], ", starterServer(t), accountsHandler, 1)
+
+	ctx, stop := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer stop()
+	for _, key := range []string{"order", "anna", "ben"} {
+		clients.Go(func() {
+			for async.Sleep(ctx, 50*time.Millisecond) {
+				_, _, _ = askApp(s, "GET", "/keys/"+key, "") // the order fails during the trial
+			}
+		})
+	}
+
+	out, code := paceline(t.Context(), "--endpoint", s.nodes[0].api(), "deploy", "app", "--handles", "batches")
+	if code != 1 || !strings.Contains(out, "rolled back") || !strings.Contains(out, "questions of other keys") {
+		t.Fatalf("the deploy ends with exit code %d: %s", code, out)
+	}
+	if status, text, err := askApp(s, "GET", "/keys/order", ""); status != http.StatusOK {
+		t.Errorf("after the rollback, the order gets %d: %s, %v", status, text, err)
 	}
 }

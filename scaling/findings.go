@@ -51,7 +51,7 @@ func pausesAlike(a, b outage.Outage) bool {
 // isSameResult reports whether two findings differ only in their figures.
 func isSameResult(a, b canary.Finding) bool {
 	hasSameSuspicion := (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap && a.Node == b.Node
-	hasSameTrial := a.Shards.IsSameResult(b.Shards) && a.Alarms.IsSameResult(b.Alarms)
+	hasSameTrial := a.Shards.IsSameResult(b.Shards) && a.Alarms.IsSameResult(b.Alarms) && a.Questions.IsSameResult(b.Questions)
 	return hasSameTrial && a.Comparison == b.Comparison && a.Harm == b.Harm && a.Doubtful == b.Doubtful && hasSameSuspicion
 }
 
@@ -92,6 +92,7 @@ func assessAll(ctx context.Context, meters Proxies, s *fsm.State, now func() tim
 		f.Doubtful = f.Doubtful || silent > 0 // that node may have all the traffic
 		f.Shards = sum.Shards.Assess(now(), proxies)
 		f.Alarms = sum.Alarms.Assess(now(), proxies)
+		f.Questions = sum.Questions.Assess(now(), proxies)
 		findings[name] = f
 	}
 	return findings, silent > 0

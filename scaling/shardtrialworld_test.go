@@ -58,6 +58,8 @@ type routedWorld struct {
 	// shardMap is the name of the keyspace. alarms is nil unless the keys are durable.
 	shardMap string
 	alarms   *alarmWorld
+	// askers is nil unless other keys ask questions.
+	askers *askers
 
 	shardWait  time.Duration
 	open       []*keyedRequest
@@ -135,6 +137,7 @@ func (w *routedWorld) play(d time.Duration) {
 			w.followState()
 			w.serveRequests()
 			w.alarms.deliver()
+			w.askers.ask()
 			w.checkTraffic()
 			w.moveShards()
 		}
@@ -380,11 +383,13 @@ func (w *routedWorld) assess(f *canary.Finding) {
 		reading := w.meters[p].Read(w.clock())
 		reading.Shards = w.trials[p].Read(w.clock(), inFlight)
 		reading.Alarms = w.alarms.read(p)
+		reading.Questions = w.askers.read(p, inFlight)
 		sum.Add(reading)
 	}
 	*f = canary.Assess(sum, "the old version")
 	f.Shards = sum.Shards.Assess(w.now, numProxies)
 	f.Alarms = sum.Alarms.Assess(w.now, numProxies)
+	f.Questions = sum.Questions.Assess(w.now, numProxies)
 }
 
 // badOwnedUntil plays until the rollout ends, and returns how long after its first handover the version last had a shard.

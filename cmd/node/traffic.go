@@ -48,9 +48,7 @@ func (n *Node) newProxy() error {
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: freeBytesOf(n.cfg.DataDir)},
 		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster, Nodes: n.remote.sessions,
 	}
-	if n.env.isOnMachine() {
-		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
-	}
+	cfg.MemoryBytes = n.trafficMemory()
 	if n.keys != nil {
 		cfg.Keys, cfg.KeysPort = n.openKeysPort(), n.cfg.KeysPort
 		cfg.Turns, cfg.Listeners = n.keys.Turns(), n.keys.Listeners()
@@ -208,4 +206,12 @@ func (n *Node) Traffic() string {
 		return ""
 	}
 	return n.proxy.Addr()
+}
+
+// trafficMemory returns the memory for the requests in the proxy, which also bounds those that wait for a durable key; 0 if unknown.
+func (n *Node) trafficMemory() int64 {
+	if !n.env.isOnMachine() {
+		return 0
+	}
+	return memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
 }

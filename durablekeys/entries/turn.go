@@ -83,6 +83,17 @@ type View struct {
 // Reads returns how many reads of all kinds the turn has made.
 func (v *View) Reads() int { return len(v.Results) }
 
+// Size returns the bytes of the view's values and results.
+func (v *View) Size() (bytes int) {
+	for _, value := range v.Values {
+		bytes += len(value.Name) + len(value.JSON)
+	}
+	for _, result := range v.Results {
+		bytes += len(result)
+	}
+	return bytes
+}
+
 // IsWhole reports whether the view has all values of its key.
 func (v *View) IsWhole() bool { return len(v.Folders) == 0 && !v.IsTooLarge }
 

@@ -39,7 +39,11 @@ type Metrics struct {
 type turnKind struct{ group, kind string }
 
 // phaseSeries are the phases of one kind of a group's turns. commit is nil for tasks.
-type phaseSeries struct{ queue, program, commit *phase }
+type phaseSeries struct {
+	queue, program, commit *phase
+	// asking has a *phase for each group that the turns have asked.
+	asking *sync.Map
+}
 
 var erasureBacklog = prometheus.NewDesc("paceline_erasure_backlog_seconds",
 	"For how long this node's files may have had deleted values of durable keys. The daily erasure keeps it below a day.", nil, nil)
@@ -87,6 +91,7 @@ func (m *Metrics) ObserveTurn(o *turns.Outcome) {
 	}
 	if o.InReads > 0 { // most groups never need this series
 		m.phases.WithLabelValues(o.Group, o.Kind, "reads").Observe(o.InReads.Seconds())
+		m.observeAsking(series, o)
 	}
 	if !skipsCommit && series.commit != nil {
 		series.commit.observe(o.InCommit, o)
@@ -116,6 +121,7 @@ func (m *Metrics) seriesOf(k turnKind) phaseSeries {
 		return series
 	}
 
+	series.asking = &sync.Map{}
 	series.queue = m.newPhase(k, "queue")
 	series.program = m.newPhase(k, "program")
 	if k.kind != durablekeys.KindTask {

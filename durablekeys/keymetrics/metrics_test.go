@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/elapsed"
 	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
@@ -53,6 +55,28 @@ func wantSeries(t *testing.T, m *keymetrics.Metrics, want map[string]float64) {
 	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v: %v", got, want, err)
+	}
+}
+
+func TestTheDiagnosisGetsTheWaitsForEachAskedGroup(t *testing.T) {
+	c := stoppedCluster{fsmtest.New()}
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	c.Group("accounts", nil)
+
+	m := keymetrics.New(c, nil)
+	m.ObserveTurn(&turns.Outcome{Group: "shop", Kind: "request", InReads: 1, Waits: map[string]time.Duration{"accounts": time.Second}})
+	for _, asked := range []string{"accounts", "accounts", "mistyped"} {
+		m.ObserveTurn(&turns.Outcome{Group: "shop", Kind: "request", InReads: 1, Result: "failed", Unanswered: asked})
+	}
+
+	var got string
+	m.TakePhases(func(group, _, phase string, successes elapsed.Times, failures uint64) {
+		if strings.HasPrefix(phase, durablekeys.AskingStage) {
+			got += fmt.Sprintln(group, phase, successes.Typical().Round(time.Second), failures)
+		}
+	})
+	if got != "shop asking:accounts 1s 2\n" {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/elapsed"
 )
@@ -31,12 +32,42 @@ func (p *phase) observe(took time.Duration, o *turns.Outcome) {
 	}
 }
 
+// observeAsking records a turn's waits for answers. Only the diagnosis gets them, because each pair of groups has its own.
+func (m *Metrics) observeAsking(series phaseSeries, o *turns.Outcome) {
+	for group, waited := range o.Waits {
+		if p := m.askingPhase(series, group); p != nil && group != o.Unanswered {
+			p.successes.Observe(waited)
+		}
+	}
+	if p := m.askingPhase(series, o.Unanswered); p != nil {
+		p.failures.Add(1)
+	}
+}
+
+// askingPhase returns the phase for an asked group; nil if no such group exists, because a program may compute any name.
+func (m *Metrics) askingPhase(series phaseSeries, group string) *phase {
+	if !m.cluster.State().Groups.Has(group) {
+		return nil
+	}
+
+	p, exists := series.asking.Load(group)
+	if !exists {
+		p, _ = series.asking.LoadOrStore(group, &phase{name: durablekeys.AskingStage + group})
+	}
+	return p.(*phase)
+}
+
 // TakePhases calls visit for each phase of each kind of turn, with the successes and the failures since its last call.
 func (m *Metrics) TakePhases(visit func(group, kind, phase string, successes elapsed.Times, failures uint64)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for k, series := range m.series {
-		for _, p := range []*phase{series.queue, series.program, series.commit} {
+		phases := []*phase{series.queue, series.program, series.commit}
+		for _, p := range series.asking.Range {
+			phases = append(phases, p.(*phase))
+		}
+
+		for _, p := range phases {
 			if p != nil {
 				visit(k.group, k.kind, p.name, p.successes.Take(), p.failures.Swap(0))
 			}

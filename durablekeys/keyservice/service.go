@@ -43,6 +43,8 @@ type Config struct {
 	History *turnhistory.History
 	Queue   *scheduler.Queue
 	Log     *slog.Logger
+	// MemoryBytes is that of [turns.Config].
+	MemoryBytes int64
 }
 
 // Service is a node's part in durable keys.
@@ -84,7 +86,7 @@ func (s *Service) Schedule(d Delivery) {
 	backend := s.cfg.Turns
 	cfg := turns.Config{
 		Cluster: s.cfg.Cluster, Queue: s.cfg.Queue, Store: backend, Caller: backend, Nodes: backend, Alarms: s.cfg.Keys,
-		Sender: d.Turns, AlarmSender: d.Alarms,
+		Sender: d.Turns, AlarmSender: d.Alarms, MemoryBytes: s.cfg.MemoryBytes,
 	}
 	cfg.Observe = func(o *turns.Outcome) {
 		s.cfg.History.Add(o)

@@ -80,13 +80,28 @@ type loadTable struct {
 
 // note counts work that leaves the queue.
 func (l *loadTable) note(t *Ticket, now time.Time) {
+	turns := 0
+	if t.key.running == t {
+		turns = max(t.Turns, 1)
+	}
+	l.add(t.Group, t.Key, turns, t.waitedUntil(now), now)
+}
+
+// NoteQuestion counts a question among the turns of the asked key. It waits in no queue.
+func (q *Queue) NoteQuestion(group, key string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.load.add(group, key, 1, 0, time.Now())
+}
+
+func (l *loadTable) add(group, key string, turns int, waited time.Duration, now time.Time) {
 	if l.groups == nil {
 		l.seed, l.groups = maphash.MakeSeed(), map[string]*[2]loadWindow{}
 	}
-	windows := l.groups[t.Group]
+	windows := l.groups[group]
 	if windows == nil {
 		windows = new([2]loadWindow)
-		l.groups[t.Group] = windows
+		l.groups[group] = windows
 	}
 
 	number := windowAt(now)
@@ -95,12 +110,9 @@ func (l *loadTable) note(t *Ticket, now time.Time) {
 		*w = loadWindow{number: number}
 	}
 
-	hash, turns, waited := maphash.String(l.seed, t.Key), 0, t.waitedUntil(now)
-	if t.key.running == t {
-		turns = max(t.Turns, 1)
-	}
-	w.byTurns.add(hash, rankedKey{t.Key, int64(turns), turns, waited})
-	w.byWaiting.add(hash, rankedKey{t.Key, int64(waited), turns, waited})
+	hash := maphash.String(l.seed, key)
+	w.byTurns.add(hash, rankedKey{key, int64(turns), turns, waited})
+	w.byWaiting.add(hash, rankedKey{key, int64(waited), turns, waited})
 }
 
 // forgetIdle frees the windows of the groups without recent work.

@@ -48,14 +48,7 @@ func appendKey(b []byte, name, key string) []byte {
 
 // Encode returns a turn as the program gets it. fields describe its cause.
 func Encode(id, key string, now time.Time, fields []byte, v *entries.View) []byte {
-	size := 256 + len(key) + len(fields)
-	for _, value := range v.Values {
-		size += len(value.Name) + len(value.JSON) + len(`"":,`)
-	}
-	for _, result := range v.Results {
-		size += len(result) + len(",")
-	}
-
+	size := 256 + len(key) + len(fields) + v.Size() + len(v.Values)*len(`"":,`)
 	b := valuejson.AppendString(append(make([]byte, 0, size), `{"id":`...), id)
 	b = appendKey(append(b, ','), "key", key)
 	b = appendTime(append(b, `,"time":`...), now)

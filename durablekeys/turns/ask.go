@@ -62,8 +62,6 @@ func (t *turn) fitQuestions(reply *turnjson.Reply, view *entries.View, budget in
 	}
 
 	switch count := len(reply.Read.Questions.List); {
-	case t.cfg.Cluster.State().Level() < fsm.LevelDefaults:
-		return fmt.Errorf("questions need feature level %d; finish the cluster's upgrade first", fsm.LevelDefaults)
 	case count > 0 && t.depth() >= durablekeys.MaxQuestionDepth:
 		return fmt.Errorf("it asks a question at the end of a chain of %d; answer from the key's own values, or look for keys that ask in a circle", durablekeys.MaxQuestionDepth)
 	case count > budget:
@@ -124,16 +122,18 @@ func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error
 
 	timed, stop := context.WithTimeoutCause(ctx, timeout, errLate)
 	defer stop()
-	r := &fanOut{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count)}
+	r := &fanOut{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count), took: make([]time.Duration, count)}
 	failed, err := r.run(timed)
 	t.execution.questions += int(r.caused.Load())
 	if err == nil {
 		t.noteAsked(read.List)
+		t.noteWaits(read.List, r.took)
 		return read.Result(r.answers), nil
 	}
 
 	t.execution.asked = nil // the history names only the question that has failed
 	t.noteAsked(read.List[failed : failed+1])
+	t.execution.unanswered = cmp.Or(read.List[failed].Group, t.group)
 	if lateness(ctx) != nil {
 		return nil, err
 	}
@@ -152,6 +152,20 @@ func (t *turn) noteAsked(list []durablekeys.Question) {
 	}
 }
 
+// noteWaits adds the time of each asked group's slowest answer to the turn's waits. The questions of a read run side by side.
+func (t *turn) noteWaits(list []durablekeys.Question, took []time.Duration) {
+	slowest := map[string]time.Duration{}
+	for n, q := range list {
+		group := cmp.Or(q.Group, t.group)
+		slowest[group] = max(slowest[group], took[n])
+	}
+
+	for group, earlier := range t.execution.waits {
+		slowest[group] += earlier
+	}
+	t.execution.waits = slowest
+}
+
 // fanOut has the questions of one read while they are asked.
 type fanOut struct {
 	asker *turn
@@ -159,6 +173,7 @@ type fanOut struct {
 	// share is the budget of each question's turn.
 	share   int
 	answers [][]byte
+	took    []time.Duration
 	// next is the position of the next question to ask. caused counts the questions, and size the bytes of the answers.
 	next, caused, size atomic.Int64
 }
@@ -200,12 +215,13 @@ func (r *fanOut) askUntilDone(ctx context.Context) (failed int, err error) {
 			group: cmp.Or(asked.Group, t.group), key: asked.Key, fromGroup: t.group, from: t.Key, id: asked.ID,
 			body: asked.JSON, trace: t.trace, traceState: t.traceState, depth: t.depth() + 1, budget: r.share,
 		}
+		began := time.Now()
 		a := q.send(ctx, t.cfg)
 		if a.err != nil {
 			return int(n), q.errNoAnswer(cmp.Or(lateness(ctx), a.err))
 		}
 
-		r.answers[n] = a.response
+		r.answers[n], r.took[n] = a.response, time.Since(began)
 		r.caused.Add(int64(1 + a.delivered))
 		if r.size.Add(int64(len(a.response))) > maxReadResults {
 			return int(n), errBadReply(errReadResults())

@@ -46,3 +46,16 @@ func TestEachMessageOfABatchCountsAsATurn(t *testing.T) {
 		}
 	})
 }
+
+func TestAQuestionCountsAtTheAskedKey(t *testing.T) {
+	withQuestions(t, func(t *testing.T, w *world, _ *scripted) {
+		for _, asker := range numbers(20) {
+			w.post(asker, asking(`{"key": "anna"}`))
+		}
+
+		busiest := w.nodes[w.leader("anna")].queue.Busiest(durablekeys.LoadQuery{Group: group, Limit: 1})
+		if len(busiest) != 1 || string(busiest[0].Key) != "anna" || busiest[0].Turns != 20 {
+			t.Errorf("the busiest keys are %+v", busiest)
+		}
+	})
+}

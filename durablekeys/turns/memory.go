@@ -1,6 +1,8 @@
 package turns
 
 import (
+	"cmp"
+	"math"
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -13,41 +15,54 @@ const (
 	maxGroupQueue   = 512 << 20
 )
 
-// requestMemory bounds the memory of the requests at one leader.
-type requestMemory struct {
+// memoryPool bounds the memory of the turns at one leader. Requests have one pool, and what turns have read has another. With
+// one for both, waiting requests would take the memory that the running ones need to end.
+type memoryPool struct {
+	// One group may have three quarters of the limit, so that it cannot shut out all others.
+	limit, groupLimit int
+	// content names what fills the pool.
+	content string
+
 	mu      sync.Mutex
+	total   int
 	byKey   map[keyID]int
 	byGroup map[string]int
 }
 
-// enter counts a request, or refuses it. One that only reads has no key here, because it waits in no key's queue.
-func (q *requestMemory) enter(k keyID, size int) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// newMemoryPool returns a pool of some bytes; 0 stands for an unknown limit.
+func newMemoryPool(bytes int64, content string) *memoryPool {
+	limit := int(min(cmp.Or(bytes, math.MaxInt), math.MaxInt))
+	return &memoryPool{limit: limit, groupLimit: min(limit/4*3, maxGroupQueue), content: content, byKey: map[keyID]int{}, byGroup: map[string]int{}}
+}
+
+// enter counts bytes, or refuses them. Whatever waits in no key's queue has no key here.
+func (p *memoryPool) enter(k keyID, bytes int) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
 	switch {
-	case k.key != "" && q.byKey[k] >= maxKeyQueue:
-		return fsm.Errorf(fsm.Exhausted, "", "", "too many requests are waiting for this key")
-	case q.byGroup[k.group] >= maxGroupQueue:
-		return fsm.Errorf(fsm.Exhausted, "", "", "too many requests are waiting for this service's keys")
+	case k.key != "" && p.byKey[k] >= maxKeyQueue:
+		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting for this key", p.content)
+	case p.byGroup[k.group] >= p.groupLimit:
+		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting for this service's keys", p.content)
+	case p.total >= p.limit:
+		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting at the node that stores this key", p.content)
 	}
 
-	q.add(k, size+requestOverhead)
+	p.add(k, bytes)
 	return nil
 }
 
-func (q *requestMemory) leave(k keyID, size int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.add(k, -size-requestOverhead)
+func (p *memoryPool) leave(k keyID, bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.add(k, -bytes)
 }
 
-func (q *requestMemory) add(k keyID, bytes int) {
-	if q.byKey == nil {
-		q.byKey, q.byGroup = map[keyID]int{}, map[string]int{}
-	}
-	addTo(q.byKey, k, bytes)
-	addTo(q.byGroup, k.group, bytes)
+func (p *memoryPool) add(k keyID, bytes int) {
+	p.total += bytes
+	addTo(p.byKey, k, bytes)
+	addTo(p.byGroup, k.group, bytes)
 }
 
 // addTo changes a count, and forgets one that is 0.

@@ -46,6 +46,9 @@ type Outcome struct {
 	Effects entries.Effects
 	// Asked has the turn's questions without their bodies, or only the one that has failed.
 	Asked []durablekeys.Question
+	// Waits has, by asked group, how long the turn has waited for answers. Unanswered is the group whose question has failed, or "".
+	Waits      map[string]time.Duration
+	Unanswered string
 	// Listed has its reads of indexes.
 	Listed []IndexRead
 	// Changed are those of their values whose bytes differ from what the turn has got, or are in a folder.
@@ -69,6 +72,9 @@ type execution struct {
 	asked     []durablekeys.Question
 	questions int
 	listed    []IndexRead
+	// waits and unanswered are those of an [Outcome].
+	waits      map[string]time.Duration
+	unanswered string
 	// last is nil until the turn is sent to the program.
 	last *durablekeys.Run
 }
@@ -99,6 +105,7 @@ func (e *execution) complete(o *Outcome, cluster Cluster) {
 	o.Arrived, o.Time = e.arrived, cluster.Now().Add(-time.Since(e.began))
 	o.InQueue, o.InProgram, o.InReads = e.began.Sub(e.arrived)+e.inRounds, e.inProgram, e.inReads
 	o.Asked, o.Listed = e.asked, e.listed
+	o.Waits, o.Unanswered = e.waits, e.unanswered
 	if e.last == nil {
 		return
 	}

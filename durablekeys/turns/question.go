@@ -18,9 +18,11 @@ import (
 
 // serveQuestion runs the turn of a question, at the leader of the asked key.
 func (r *Runner) serveQuestion(ctx context.Context, q *question) answer {
-	if err := q.refusal(r.cfg.Cluster.State()); err != nil {
+	st := r.cfg.Cluster.State()
+	if err := q.refusal(st); err != nil && !q.judgesOwner(st) {
 		return answer{err: err}
 	}
+	r.cfg.Queue.NoteQuestion(q.group, q.key)
 
 	t := &turn{Turn: entries.Turn{Key: q.key}, cfg: &r.cfg, group: q.group, id: q.id, question: q, needs: fsm.HandlesQuestions}
 	t.trace, t.traceState, t.arrived = q.trace, q.traceState, time.Now()
@@ -30,10 +32,10 @@ func (r *Runner) serveQuestion(ctx context.Context, q *question) answer {
 	}
 
 	k := keyID{group: q.group}
-	if err := r.cfg.memory.enter(k, len(t.fields)); err != nil {
+	if err := r.cfg.requests.enter(k, len(t.fields)+requestOverhead); err != nil {
 		return answer{err: err}
 	}
-	defer r.cfg.memory.leave(k, len(t.fields))
+	defer r.cfg.requests.leave(k, len(t.fields)+requestOverhead)
 
 	timed, stop := context.WithTimeoutCause(ctx, q.timeout, errLate)
 	defer stop()
@@ -77,6 +79,11 @@ func (q *question) refusal(st *fsm.State) error {
 		return errNoQuestions()
 	}
 	return nil
+}
+
+// judgesOwner reports whether a rollout or a watch needs to know that the key's owner refuses the question. The proxy counts that.
+func (q *question) judgesOwner(st *fsm.State) bool {
+	return q.isAdmitted(st) && !st.Comparison(q.group).IsZero() && entries.OwnerOf(st, q.group, q.key) != nil
 }
 
 func (q *question) errNotAllowed() error {

@@ -22,6 +22,8 @@ type scripted struct {
 	w *world
 	// fails, if it is set, is called for each question. Its error takes the place of the reply.
 	fails atomic.Pointer[func() error]
+	// refused counts the questions for an owner that does not handle them.
+	refused atomic.Int64
 
 	mu   sync.Mutex
 	runs []scriptedTurn
@@ -72,6 +74,10 @@ func (p *scripted) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 		if run.Release = owner.Release(); !run.MayReach(run.Release) {
 			return fsm.Errorf(durablekeys.OtherVersion, "", "", "another version")
 		}
+	}
+	if !run.Release.IsZero() && run.Needs == fsm.HandlesQuestions && !slices.Contains(run.Handles, run.Needs) {
+		p.refused.Add(1)
+		return fsm.Errorf(durablekeys.Unhandled, "", "", "no questions")
 	}
 	p.mu.Lock()
 	p.runs = append(p.runs, t)
@@ -273,16 +279,15 @@ func TestTheOwnGroupMustHandleQuestionsToo(t *testing.T) {
 		p := &scripted{w: w}
 		w.useProgram(p)
 		w.wantFailedScript(asking(toB), durablekeys.NoAnswer, "--handles questions")
-		if len(p.questions()) > 0 {
-			t.Error("the version has got a question")
+		if p.refused.Load() > 0 {
+			t.Error("the question has reached the proxy, which would wake its group")
 		}
-	})
-}
 
-func TestQuestionsNeedTheirFeatureLevel(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(_ *testing.T, w *world) {
-		w.useProgram(&scripted{w: w})
-		w.wantFailedScript(asking(toB), durablekeys.BadReply, "feature level 17")
+		w.replaceVersion("i1", "i2")
+		w.wantFailedScript(asking(toB), durablekeys.NoAnswer, "--handles questions")
+		if p.refused.Load() != 1 {
+			t.Error("the proxy cannot count the refusal against the new version")
+		}
 	})
 }
 
@@ -546,5 +551,21 @@ func TestOutcomesLinkATurnToItsQuestions(t *testing.T) {
 		w.want(fmt.Sprintln(askers[0].Asked, askers[0].InReads.Round(time.Second), askers[0].InProgram), "[{"+answered.ID+"  b []}] 1s 0s\n")
 		w.want(fmt.Sprintln(askers[1].Asked, askers[1].Result), "[{"+failed.ID+"  c []}] failed\n")
 		w.want(fmt.Sprintln(answered.Cause, answered.Result, failed.Result), "question from a read failed\n")
+	})
+}
+
+func TestOutcomesNameTheGroupsThatATurnHasWaitedFor(t *testing.T) {
+	withQuestions(t, func(_ *testing.T, w *world, _ *scripted) {
+		w.putBilling(handlesQuestions, group)
+		pass(5 * time.Second)
+		slow := func(group string, seconds int) string {
+			return fmt.Sprintf(`{"group": %q, "key": "b", "body": {"seconds": %d}}`, group, seconds)
+		}
+		w.post("a", asking(questionList(slow("billing", 3), slow("billing", 2), slow("lots", 1)), slow("billing", 2)))
+		w.post("a", asking(toB, `{"group": "billing", "key": "b", "body": {"reply": {"status": 500}}}`))
+
+		served, failed := w.outcomesOf("a", "request")[0], w.outcomesOf("a", "request")[1]
+		w.want(fmt.Sprint(served.Waits["billing"].Round(time.Second), served.Waits["lots"].Round(time.Second), served.Unanswered), "5s 1s")
+		w.want(failed.Unanswered, "billing")
 	})
 }

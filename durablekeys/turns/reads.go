@@ -21,13 +21,16 @@ type reads struct {
 	release fsm.Release
 	// snapshot is nil unless the turn only reads, and its view lacks values.
 	snapshot Snapshot
-	// size counts the results against maxReadResults. kept has the part of each in the memory of the group's requests.
-	size int
-	kept []int
+	// size counts the results against maxReadResults. charged is the turn's part of [Config].results.
+	size, charged int
 }
 
 // read adds the result of a reply's read to the view, for the next run.
 func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) (err error) {
+	if err := t.charge(view); err != nil {
+		return err
+	}
+
 	var result []byte
 	switch {
 	case read.Values != nil:
@@ -47,7 +50,7 @@ func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read
 	}
 
 	view.Results = append(view.Results, result)
-	return t.keep(len(result))
+	return t.charge(view)
 }
 
 // readValues returns the result of a read of the key's own values, in the state of the view.
@@ -83,18 +86,24 @@ func (t *turn) readValues(ctx context.Context, view *entries.View, q durablekeys
 	return turnjson.PageResult(page), nil
 }
 
-// keep counts a result until [turn.forgetReads].
-func (t *turn) keep(size int) error {
-	if err := t.cfg.memory.enter(keyID{group: t.group}, size); err != nil {
+// charge counts what a view has gained until [turn.forgetReads]. It counts twice, because each run has a copy. A small gain
+// is free, so large reads do not fail the checks of sessions beside them.
+func (t *turn) charge(view *entries.View) error {
+	bytes := 2 * view.Size()
+	if bytes-t.reads.charged <= requestOverhead {
+		return nil
+	}
+	if err := t.cfg.results.enter(keyID{group: t.group}, bytes-t.reads.charged); err != nil {
 		return err
 	}
-	t.reads.kept = append(t.reads.kept, size)
+
+	t.reads.charged = bytes
 	return nil
 }
 
 func (t *turn) forgetReads() {
-	for _, size := range t.reads.kept {
-		t.cfg.memory.leave(keyID{group: t.group}, size)
+	if t.reads.charged > 0 {
+		t.cfg.results.leave(keyID{group: t.group}, t.reads.charged)
 	}
 	if t.reads.snapshot != nil {
 		t.reads.snapshot.Release()

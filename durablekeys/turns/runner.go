@@ -29,13 +29,16 @@ type Config struct {
 	// Alarms has the steps of an alarm, and AlarmSender reaches an owner with the storage protocol.
 	Alarms      scheduler.Store
 	AlarmSender durablekeys.AlarmSender
+	// MemoryBytes bounds the requests that wait or run, and half as much again what turns have read; 0 if no limit is known.
+	MemoryBytes int64
 	// Observe, unless it is nil, gets the outcome of each turn once that is final. The turn's response waits for it.
 	Observe func(*Outcome)
 
 	// [NewRunner] sets these, which the turns of all kinds share.
 	estimates *estimates
 	waiters   *waiters
-	memory    *requestMemory
+	requests  *memoryPool
+	results   *memoryPool
 	process   entries.Process
 }
 
@@ -50,7 +53,8 @@ type Runner struct {
 // NewRunner returns a runner.
 func NewRunner(cfg Config) *Runner {
 	cfg.estimates, cfg.waiters = &estimates{}, newWaiters()
-	cfg.memory = &requestMemory{}
+	cfg.requests = newMemoryPool(cfg.MemoryBytes, "requests")
+	cfg.results = newMemoryPool(cfg.MemoryBytes/2, "turns with large reads")
 	cfg.process = entries.Process{Node: cfg.Queue.Node(), ID: rand.Text()[:16]}
 	return &Runner{cfg: cfg}
 }
@@ -139,10 +143,10 @@ func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 		k.key = q.key
 	}
 
-	if err := r.cfg.memory.enter(k, len(q.fields)); err != nil {
+	if err := r.cfg.requests.enter(k, len(q.fields)+requestOverhead); err != nil {
 		return err
 	}
-	defer r.cfg.memory.leave(k, len(q.fields))
+	defer r.cfg.requests.leave(k, len(q.fields)+requestOverhead)
 
 	var err error
 	t.arrived = time.Now()

@@ -44,6 +44,8 @@ type world struct {
 	afterRing atomic.Pointer[func()]
 	// freeDisk is the space that each node's disk reports.
 	freeDisk atomic.Int64
+	// memoryBytes is that of the nodes which start from now on.
+	memoryBytes int64
 	// lacksLeader makes the runners' strong reads fail, as during an election.
 	lacksLeader atomic.Bool
 	// lacksTasks makes the program one of a version that does not handle tasks.
@@ -130,6 +132,7 @@ func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
 	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
 	cfg := turns.Config{Cluster: electingCluster{n, w}, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: hookedAlarms{n.Store.DurableKeys(), w}, Observe: w.observe}
+	cfg.MemoryBytes = w.memoryBytes
 	hub := listeners.NewHub(listeners.Config{Node: name, Cluster: n, Store: keys, Caller: cfg.Caller})
 	cfg.Audience = hub
 	runner := turns.NewRunner(cfg)

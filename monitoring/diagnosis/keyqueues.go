@@ -1,6 +1,8 @@
 package diagnosis
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
@@ -16,8 +18,13 @@ func keyQueueLong(d *diagnosis) {
 		}
 
 		if long := longQueues(reports, name); long.Keys > 0 {
-			d.report(name, time.Time{}, busyKeyHint(name), "group %s has %s with a long queue: %s waiting, for up to %s",
+			message := fmt.Sprintf("group %s has %s with a long queue: %s waiting, for up to %s",
 				name, format.Count(long.Keys, "durable key"), format.Count(long.Requests, "request"), format.Duration(long.Delay.Round(time.Second)))
+			v := d.slowAnswers(name)
+			if v.cause != "" {
+				message += "; " + v.cause
+			}
+			d.report(name, time.Time{}, cmp.Or(v.hint, busyKeyHint(name)), "%s", message)
 		} else if !isComplete {
 			d.markUnknown(name)
 		}

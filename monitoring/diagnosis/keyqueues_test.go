@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/elapsed"
+	"github.com/pacelinehq/paceline/monitoring/diagnosis"
 )
 
 func TestLongQueuesOfKeys(t *testing.T) {
@@ -18,6 +20,17 @@ func TestLongQueuesOfKeys(t *testing.T) {
 	p := c.findingsOfLots()["key_queue_long"]
 	contains(t, p.Message, "group lots has 2 durable keys with a long queue: 80 requests waiting, for up to 8s")
 	contains(t, p.Hint, "paceline durable list lots --busiest=waiting")
+
+	var slow elapsed.Meter
+	slow.Observe(time.Second)
+	r := c.in.Reports["n2"]
+	asking := map[string]diagnosis.Flow{diagnosis.StageRow("lots", "request", "asking:web"): {Requests: 1, Times: slow.Take()}}
+	r.Samples = append(r.Samples, diagnosis.Sample{End: c.in.Now.Unix(), Parts: asking})
+	c.in.Reports["n2"] = r
+
+	p = c.findingsOfLots()["key_queue_long"]
+	contains(t, p.Message, "for up to 8s; its turns wait 1s for the answers of group web")
+	contains(t, p.Hint, "paceline durable list web --busiest")
 
 	delete(c.in.Reports, "n2")
 	delete(c.in.Reports, "n3")

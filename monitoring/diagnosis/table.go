@@ -21,7 +21,7 @@ type Sample struct {
 	Parts map[string]Flow `json:"p,omitempty"`
 }
 
-// StageRow names a stage of one kind of a group's turns: queue, program or commit.
+// StageRow names a stage of one kind of a group's turns: queue, program, commit, or one that begins with "asking:".
 func StageRow(group, kind, stage string) string { return group + " " + kind + " " + stage }
 
 // Flow counts the requests to a group or an instance, or the turns in a stage.

@@ -85,7 +85,9 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 	case other != nil:
 		return verdict{place: client.PlaceDependency, hint: "group " + other.Name + ", on which it depends, has only just become healthy" + otherwise}
 	case isMost(causeNoAnswer):
-		return verdict{place: client.PlaceDependency, hint: "`paceline durable turns " + t.Name + "` names the asked group, and says why its answers are missing"}
+		return d.missingAnswers(t)
+	case isMost(causeNoTurn) && d.slowAnswers(t.Name) != verdict{}:
+		return d.slowAnswers(t.Name)
 	case isMost(causeNoTurn):
 		return verdict{place: client.PlaceKey, hint: fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
 			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(t.Name), fsm.DurableDataName(t.Name), t.Name)}
@@ -135,6 +137,9 @@ func (d *diagnosis) slowPart(t trouble) verdict {
 	if run := d.slowStage(t.Name, durablekeys.KindRequest, "commit"); run.steps > 0 {
 		return verdict{place: client.PlaceStorage, cause: "the commits of its turns " + run.String(),
 			hint: "check the disks and the network of the nodes that store its keys: paceline keyspace status " + fsm.DurableDataName(t.Name)}
+	}
+	if v := d.slowAnswers(t.Name); v != (verdict{}) {
+		return v
 	}
 
 	long := longQueues(RecentReports(d.Reports, d.Now), t.Name)

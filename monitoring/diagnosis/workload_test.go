@@ -22,6 +22,8 @@ type stream struct {
 	cause  string
 	// commit makes the requests turns, and is part of takes.
 	commit time.Duration
+	// asks makes them turns that wait for the answers of the group accounts, and is part of takes.
+	asks time.Duration
 }
 
 // workload feeds a cluster's reports as its nodes would.
@@ -123,6 +125,10 @@ func (w *workload) request(s diagnosis.Sample, st stream) {
 	if st.commit > 0 {
 		count(s.Parts, diagnosis.StageRow(i.Group, "request", "program"), st.takes-st.commit)
 		count(s.Parts, diagnosis.StageRow(i.Group, "request", "commit"), st.commit)
+	}
+	if st.asks > 0 {
+		count(s.Parts, diagnosis.StageRow(i.Group, "request", "program"), st.takes-st.asks)
+		count(s.Parts, diagnosis.StageRow(i.Group, "request", "asking:accounts"), st.asks)
 	}
 	if hasFailed {
 		f := s.Groups[i.Group]

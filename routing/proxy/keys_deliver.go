@@ -23,6 +23,11 @@ type keyAttempt struct {
 	err error
 }
 
+// isOwnersFailure reports whether an attempt that was no success has reached the owner, and has failed there.
+func (a keyAttempt) isOwnersFailure() bool {
+	return a.status != 0 || a.outcome == retry.TimedOut || a.outcome == retry.Invalid || a.outcome == retry.Hung || isConnectionLost(a.outcome)
+}
+
 // deliver sends a turn or an alarm until an owner has got it.
 func (x *exchange) deliver() (status int, err error) {
 	var a keyAttempt
@@ -47,12 +52,18 @@ func (x *exchange) deliver() (status int, err error) {
 			continue
 		}
 
+		if x.shard.isQuestion() {
+			x.recordQuestion(a)
+		}
 		if x.isTurnSuperseded(a.status) {
 			a = keyAttempt{outcome: retry.Superseded, err: errSuperseded}
 		}
 		x.settle(a.outcome, a.status, took)
 	}
 
+	if x.shard.isQuestion() {
+		x.recordRefusedQuestion()
+	}
 	x.status, x.latency = a.status, x.now()-x.began
 	if a.status == 0 {
 		return 0, x.classify(owner, a.err)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
-	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // Each attempt of an alarm gets one verdict, which goes to the alarms' own meter for trials and watches. Alarms and
@@ -31,7 +30,7 @@ func (x *exchange) judgeAlarm(a keyAttempt) alarmVerdict {
 		return alarmNeutral
 	case x.claim.IsShed(), x.isOwnersNodeFailing(), x.t.compared.predates(d.FailingSince):
 		return alarmNeutral
-	case a.status != 0, a.outcome == retry.TimedOut, a.outcome == retry.Invalid, a.outcome == retry.Hung, isConnectionLost(a.outcome):
+	case a.isOwnersFailure():
 		return alarmFailed
 	}
 	return alarmNeutral // the owner may not have got it

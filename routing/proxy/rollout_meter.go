@@ -28,6 +28,8 @@ type meter struct {
 	lost   []lostConnection  // the oldest first
 	trial  *shardtrial.Meter // nil unless the group routes by shard
 	alarms *shardtrial.Meter // nil unless it has durable keys
+	// questions is nil unless the old version handles them. Otherwise no asker loses anything by the new one.
+	questions *shardtrial.Meter
 }
 
 // lostConnection is an attempt at the new version that failed as it would in a crash of the instance or its node.
@@ -67,6 +69,7 @@ func (p *Proxy) Readings() map[string]*canary.Reading {
 		c.mu.Lock()
 		r := c.counts.Read(now)
 		r.Shards, r.Alarms = c.readTrial(now)
+		r.Questions = c.readQuestions(now)
 		c.mu.Unlock()
 
 		for i, m := range c.members {

@@ -33,6 +33,7 @@ func (c *comparedVersions) joinTrial(s *fsm.State, t, before *target, now time.D
 	r := s.LastRollout(t.group)
 	c.isOnTrial, c.startedAt = s.ActiveRollout(t.group) != nil, r.StartedAt
 	c.openMeters(lastTry(t, before), t.isDurable(), now)
+	c.openQuestions(s, r.From, now)
 
 	c.owners = map[*instance]bool{}
 	isNew := map[string]bool{}
@@ -48,6 +49,9 @@ func (c *comparedVersions) joinTrial(s *fsm.State, t, before *target, now time.D
 		c.trial.HandBack(now, r.HandBack.Since, ofNew)
 		if c.alarms != nil {
 			c.alarms.HandBack(now, r.HandBack.Since, ofNew)
+		}
+		if c.questions != nil {
+			c.questions.HandBack(now, r.HandBack.Since, ofNew)
 		}
 	}
 }

@@ -1,10 +1,14 @@
 package proxy_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,7 +17,10 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
 func TestARunThatOnlyReadsNeitherProvesNorFailsAVersion(t *testing.T) {
@@ -130,5 +137,58 @@ func TestALaterRunReachesOnlyTheVersionOfTheFirst(t *testing.T) {
 	}
 	if got := f.trialFinding(); received.Load() != 2 || got.Failing != "" {
 		t.Errorf("the owner has got %d runs, and its trial has found %+v", received.Load(), got)
+	}
+}
+
+func (f *turnFleet) questionFinding() shardtrial.Finding {
+	sent, err := json.Marshal(f.p.Readings()["web"])
+	must(f.t, err)
+	var got canary.Reading
+	must(f.t, json.Unmarshal(sent, &got))
+	return got.Questions.Assess(time.Now(), 1)
+}
+
+func TestQuestionsAreJudgedApartFromTheClients(t *testing.T) {
+	questions := []string{fsm.HandlesQuestions}
+	for name, c := range map[string]struct {
+		old, next []string
+		reply     string
+		fails     bool
+	}{
+		"it answers":             {questions, questions, "401", false},
+		"it fails them":          {questions, questions, "500", true},
+		"its replies are broken": {questions, questions, "no reply", true},
+		"it lacks the handle":    {questions, nil, "200", true},
+		"the old one did so too": {nil, nil, "200", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newPlainFleet(t, fsm.Service{}, describesRequest)
+			old, _ := f.State().Groups.Get("web")
+			g := *old
+			g.Version++
+			f.Must(fsm.PutTemplate{Template: fsm.Template{Name: g.Template, Driver: "process", Command: "/old", Turns: true, Handles: c.old}}, fsm.PutGroup{Group: g})
+			f.Run("web", "old", "n1", f.server(describesRequest), fsm.Healthy)
+			f.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "a test"})
+			f.Report("i1", fsm.Stopped, "")
+			f.Must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
+			f.addTurns(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }, c.next...)
+			f.giveTo("n")
+
+			for key := range 16 {
+				run := &durablekeys.Run{Group: "web", Key: fmt.Sprint(key / 2), Kind: durablekeys.KindQuestion, Needs: fsm.HandlesQuestions, JSON: []byte(c.reply)}
+				run.Accept = func(reply []byte) (int, error) {
+					status, err := strconv.Atoi(string(reply))
+					return cmp.Or(status, http.StatusBadGateway), err
+				}
+				_ = f.p.SendTurn(t.Context(), run)
+				if _, err := f.run(t.Context(), "", run.Key, "200 "); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			if clients, got := f.trialFinding(), f.questionFinding(); clients.Failing != "" || (got.Failing == "n") != c.fails {
+				t.Errorf("of the clients: %+v; of the questions: %+v", clients, got)
+			}
+		})
 	}
 }

@@ -51,4 +51,6 @@ type Finding struct {
 	Shards shardtrial.Finding
 	// Alarms says the same of the alarms of durable keys, which no other part of a finding counts.
 	Alarms shardtrial.Finding
+	// Questions says the same of the questions that other keys ask.
+	Questions shardtrial.Finding
 }

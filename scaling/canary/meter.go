@@ -227,6 +227,8 @@ type Reading struct {
 	Shards *shardtrial.Reading
 	// Alarms is nil unless the group has durable keys. Nothing else in a reading counts their alarms.
 	Alarms *shardtrial.Reading
+	// Questions is nil likewise. It has other keys' questions apart from the requests, among which they count too.
+	Questions *shardtrial.Reading
 
 	evidence evidence
 }
@@ -283,6 +285,10 @@ func (r *Reading) Add(other *Reading) {
 		r.Alarms = cmp.Or(r.Alarms, &shardtrial.Reading{})
 		r.Alarms.Add(other.Alarms)
 	}
+	if other.Questions != nil {
+		r.Questions = cmp.Or(r.Questions, &shardtrial.Reading{})
+		r.Questions.Add(other.Questions)
+	}
 
 	e, o := &r.evidence, &other.evidence
 	for k := range numWindows {
@@ -310,17 +316,18 @@ type readingJSON struct {
 	Evidence   *evidence           `json:"evidence"`
 	Shards     *shardtrial.Reading `json:"shards,omitempty"`
 	Alarms     *shardtrial.Reading `json:"alarms,omitempty"`
+	Questions  *shardtrial.Reading `json:"questions,omitempty"`
 }
 
 // MarshalJSON implements [json.Marshaler].
 func (r *Reading) MarshalJSON() ([]byte, error) {
-	return json.Marshal(readingJSON{&r.Comparison, &r.evidence, r.Shards, r.Alarms})
+	return json.Marshal(readingJSON{&r.Comparison, &r.evidence, r.Shards, r.Alarms, r.Questions})
 }
 
 // UnmarshalJSON implements [json.Unmarshaler].
 func (r *Reading) UnmarshalJSON(data []byte) error {
 	decoded := readingJSON{Comparison: &r.Comparison, Evidence: &r.evidence}
 	err := json.Unmarshal(data, &decoded)
-	r.Shards, r.Alarms = decoded.Shards, decoded.Alarms
+	r.Shards, r.Alarms, r.Questions = decoded.Shards, decoded.Alarms, decoded.Questions
 	return err
 }

@@ -10,21 +10,22 @@ import (
 	"github.com/pacelinehq/paceline/sharding/ownership/shardtrial"
 )
 
-// evidence is what one kind of request shows of a version on its shards. The clients' requests and the alarms of durable
-// keys run different code, so the same rules judge each kind alone.
+// evidence is what one kind of request shows of a version on its shards. The clients' requests, the alarms of durable
+// keys and their questions run different code, so the same rules judge each kind alone.
 type evidence struct {
 	shardtrial.Finding
-	isOfAlarms bool
+	isOfAlarms, isOfQuestions bool
 	// ignoresOneKey is set once a single key has failed this kind of request under both versions.
 	ignoresOneKey bool
 }
 
-// evidenceOf returns the evidence of the clients' requests, and that of the alarms.
-func evidenceOf(g *group.Group) [2]evidence {
+// evidenceOf returns the evidence of the clients' requests, of the alarms, and of the questions.
+func evidenceOf(g *group.Group) [3]evidence {
 	handBack := g.Rollout.HandBack
-	return [2]evidence{
+	return [3]evidence{
 		{Finding: g.Finding.Shards, ignoresOneKey: handBack.IgnoresOneKey},
 		{Finding: g.Finding.Alarms, ignoresOneKey: handBack.IgnoresOneAlarm, isOfAlarms: true},
+		{Finding: g.Finding.Questions, ignoresOneKey: handBack.IgnoresOneKey, isOfQuestions: true},
 	}
 }
 
@@ -32,14 +33,14 @@ func evidenceOf(g *group.Group) [2]evidence {
 // if possible, the old one has served.
 func decisiveEvidence(g *group.Group) evidence {
 	kinds := evidenceOf(g)
-	requests, alarms := kinds[0], kinds[1]
-	switch {
-	case !alarms.failsItsKeys(g):
-		return requests
-	case !requests.failsItsKeys(g), alarms.isServedByOld() && !requests.isServedByOld():
-		return alarms
+	decisive := kinds[0]
+	for _, e := range kinds[1:] {
+		isClearer := !decisive.failsItsKeys(g) || (e.isServedByOld() && !decisive.isServedByOld())
+		if e.failsItsKeys(g) && isClearer {
+			decisive = e
+		}
 	}
-	return requests
+	return decisive
 }
 
 // isOneKeyExcused reports whether the new version fails a single key, which the old version fails too.
@@ -70,6 +71,10 @@ func (e evidence) patience(g *group.Group) time.Duration {
 func (e evidence) verdict(g *group.Group) verdict {
 	if e.isOfAlarms { // without figures, because the version may serve its clients well until it is replaced
 		return verdict{reason: fmt.Sprintf("the new version failed %s, and %s handled them when it got the keys back", e.Failed, g.Rollout.FromName())}
+	}
+	if e.isOfQuestions {
+		return verdict{reason: fmt.Sprintf("the new version failed or refused at least %d questions of other keys, and %s answered when it got the keys back",
+			e.Failures, g.Rollout.FromName())}
 	}
 
 	failed := fsm.Measurement{Requests: uint64(e.Failures), Errors: uint64(e.Failures)}
@@ -106,13 +111,19 @@ func owedAlarmVerdict(g *group.Group) (v verdict, wake time.Time) {
 	return alarms.verdict(g), wake
 }
 
-// AlarmHarm says that the new version has been failing the alarms or messages of most keys that have any, or returns "". It is for the watch,
-// which has no old instance to compare with.
-func AlarmHarm(g *group.Group) string {
-	f := g.Finding.Alarms
-	isExcused := f.IsOneKey && f.OldHasFailed
-	if f.Failing == "" || !f.IsLongLasting || f.HasRecovered || isExcused {
-		return ""
+// KeyHarm says that the new version has been failing the scheduled work or the questions of most keys that have any, or
+// returns "". It is for the watch, which has no old instance to compare with.
+func KeyHarm(g *group.Group) string {
+	switch {
+	case keepsFailing(g.Finding.Alarms):
+		return "the new version fails " + g.Finding.Alarms.Failed.String()
+	case keepsFailing(g.Finding.Questions):
+		return "the new version fails or refuses the questions of other keys"
 	}
-	return "the new version fails " + f.Failed.String()
+	return ""
+}
+
+func keepsFailing(f shardtrial.Finding) bool {
+	isExcused := f.IsOneKey && f.OldHasFailed
+	return f.Failing != "" && f.IsLongLasting && !f.HasRecovered && !isExcused
 }

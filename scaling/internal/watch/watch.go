@@ -159,7 +159,7 @@ func (w watcher) pauseEnd() time.Time {
 // onSignOfHarm answers a sign of harm with a comparison, or with a report if no comparison is possible.
 func (w watcher) onSignOfHarm() step {
 	kills := rollout.MemoryVerdict(w.Group, w.watched)
-	sign := cmp.Or(kills, w.Finding.Suspicion, rollout.AlarmHarm(w.Group))
+	sign := cmp.Or(kills, w.Finding.Suspicion, rollout.KeyHarm(w.Group))
 	if w.Finding.Harm == canary.HarmProven { // proof from the rollout's last moments
 		sign = w.Finding.Reason
 	}
