@@ -25,7 +25,7 @@ except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO)
 # The packages of "make test-every-value".
 STORE_PKGS := ./keyvalue/store ./keyvalue/job ./durablekeys/turns
 # The tests that call fsmtest.CheckRules.
-MUTATIONS := ^Test((Capacity|Failure|OneNode|Overlap|Pull|Restore|Retention|Rollout|RunFirst|Service|SickNode|Turn|Value|Watch|Repair)?Rules|RulesOfSalvage)$$
+MUTATIONS := ^Test((Capacity|Failure|List|Moment|OneNode|Overlap|Pull|Restore|Retention|Rollout|RunFirst|Service|SickNode|Turn|Value|Watch|Repair)?Rules|RulesOfSalvage)$$
 # What "make test-packages" and "make models" leave out. SKIP adds a pattern.
 SKIP      :=
 LEFT_OUT   = $(MUTATIONS)$(if $(SKIP),|$(SKIP))

@@ -14,7 +14,7 @@ import (
 // This file ends the runs whose outcome nobody wants (ADR 151). A run asks whoever leads its task's shard, so a cancellation
 // need not know where the run is.
 
-// callsCheck is the first byte of that call. Release 0.8.0 refuses it, and the run then goes on.
+// callsCheck is the first byte of that call.
 const callsCheck = 'c'
 
 // checkEvery is how often a run asks, and so how long it may outlast its cancellation.

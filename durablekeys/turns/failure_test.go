@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -245,18 +244,6 @@ func TestAResultInheritsNoCrashes(t *testing.T) {
 		w.post(poison, `{"cancel": ["x"]}`)
 		pass(time.Second)
 		w.wantResults(poison, "cancelled")
-	})
-}
-
-// Release 0.8.0 would park the result of a task with stored crashes.
-func TestBelowLevel17ACrashUsesAnAttempt(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(_ *testing.T, w *world) {
-		w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
-		o := w.useFragileOwner(exits, durablekeys.KindTask, "")
-		w.post(poison, start(1, `{"attempts": 5}`))
-		pass(3 * time.Minute)
-		o.wantEndings(5)
-		w.wantResults(poison, "its last attempt has failed: its owner has crashed")
 	})
 }
 

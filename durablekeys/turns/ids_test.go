@@ -91,40 +91,11 @@ func TestTheIDsOfTasksDeriveFromScheduledTurns(t *testing.T) {
 	})
 }
 
-// Release 0.8.0 cannot read a head with a turn ID.
-func TestAlarmsStoreTheirTurnIDsFromLevel17(t *testing.T) {
-	withCluster(t, fsm.LevelProducts, true, func(_ *testing.T, w *world) {
-		setAlarms := func(ofTurn, ofImport string) {
-			w.want(w.post(ofTurn, `{"alarm": 3600}`), "200 1")
-			w.repair(durablekeys.Repair{Key: ofImport, Action: durablekeys.Replace, Alarm: w.Now().Add(time.Hour)})
-		}
-
-		setAlarms("a", "b")
-		w.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
-		pass(time.Second)
-		setAlarms("c", "d")
-		w.want(w.headFormats(), "1133")
-	})
-}
-
-func TestAnAlarmKeepsTheIDOfItsTurnWhileTheLevelRises(t *testing.T) {
-	withCluster(t, fsm.LevelProducts, true, func(t *testing.T, w *world) {
-		w.chargeOnSchedule()
-		w.beforeRuns(func(_ context.Context, t turn) error {
-			if t.Kind == durablekeys.KindAlarm && w.State().Level() < fsm.LevelDefaults {
-				return fsm.Errorf(durablekeys.BadReply, "", "", "not yet")
-			}
-			return nil
-		})
-		w.want(w.post("a", `{"alarm": 1}`), "200 1")
-		pass(5 * time.Second)
-		w.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
-		pass(time.Minute)
-
-		alarms, tasks := w.runsOf("a", durablekeys.KindAlarm), w.runsOf("a", durablekeys.KindTask)
-		if len(alarms) < 2 || len(tasks) != 2 || tasks[0].ID != chargeID(alarms[0], firstCharge) {
-			t.Errorf("the alarm's runs are %+v, and the tasks %+v", alarms, tasks)
-		}
+func TestAlarmsStoreTheirTurnIDs(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		w.want(w.post("a", `{"alarm": 3600}`), "200 1")
+		w.repair(durablekeys.Repair{Key: "b", Action: durablekeys.Replace, Alarm: w.Now().Add(time.Hour)})
+		w.want(w.headFormats(), "33")
 	})
 }
 

@@ -487,12 +487,6 @@ func TestOperatorsFindTheIndexesOfAGroup(t *testing.T) {
 	})
 }
 
-func TestIndexIsNotReadDuringAnUpgrade(t *testing.T) {
-	withCluster(t, fsm.LevelDefaults-1, true, func(_ *testing.T, w *world) {
-		w.wantFailure(w.failureOf("reader", `"index": "i"`), durablekeys.BadReply, "indexes need feature level 17")
-	})
-}
-
 func TestFolderIsReadUpToANameAndInReverse(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		w.post("a", `{"values": {"h": 0, "i/": 0, "i/1": 0, "i/10": 0, "i/2": 0, "i/3": 0, "i/é": 0, "j/1": 0}}`)

@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/keyvalue/store/storetest"
-	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // These are the tests of how the receipts of Idempotency-Keys age (ADR 144).
@@ -404,22 +403,5 @@ func TestReceiptsKeepTheirAgeInASplit(t *testing.T) {
 		}
 		w.serve(7 * time.Minute)
 		w.wantReceipts()
-	})
-}
-
-// A cluster that is held at level 16 can roll back to a release that would never delete a kept receipt.
-func TestReceiptsAgeByAClockFromLevel17(t *testing.T) {
-	withCluster(t, fsm.LevelProducts, true, func(t *testing.T, w *world) {
-		w.postAll([]string{"a", "b"}, "")
-		w.serve(2 * time.Minute)
-		receipts, _, err := w.Nodes()["n1"].Store.List(t.Context(), data, "r", "", 10)
-		if err != nil || len(receipts) != 2 || receipts[0].Expires.UnixMilli() >= replica.KeptFrom || w.stored("y") > 0 {
-			t.Fatalf("level 16 has %d clocks, and the receipts %v, %v", w.stored("y"), receipts, err)
-		}
-
-		w.Must(fsm.RaiseLevel{To: fsm.LevelDefaults})
-		w.want(w.post("a", "", withID), "200 1")
-		w.skip(longOutage)
-		w.wantReceipts("a")
 	})
 }

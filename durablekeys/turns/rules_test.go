@@ -20,7 +20,6 @@ var retentionRules = []fsmtest.Rule{
 	{Name: "a disk does not count overdue receipts", File: "../../keyvalue/store/diskshare.go", With: "-int64(s.memorySize().OverdueBytes)", Without: ""},
 	{Name: "a leader trims for its followers", File: "../../keyvalue/store/durableoverdue.go", With: "range s.receivers()", Without: "range s.receivers()[:0]"},
 	{Name: "overdue receipts do not lift a key's share", File: "../../keyvalue/store/durableoverdue.go", With: "e.receiptLimit(s) != 0", Without: "false"},
-	{Name: "level 16 keeps no receipts", File: "../../keyvalue/store/durabletx.go", With: ">= fsm.LevelDefaults", Without: ">= fsm.LevelProducts"},
 }
 
 func TestRetentionRules(t *testing.T) {
@@ -56,8 +55,7 @@ func TestTurnRules(t *testing.T) {
 
 // failureRules are those of ADR 150.
 var failureRules = []fsmtest.Rule{
-	{Name: "a crash uses no attempt", File: "task.go", With: "o.IsExcused = countsCrashes", Without: "o.IsExcused = false"},
-	{Name: "level 16 stores no crashes of a task", File: "task.go", With: "f.Crashed = 0", Without: ""},
+	{Name: "a crash uses no attempt", File: "task.go", With: "o.Crashed != 0 || !isAttempt(j.cfg.Cluster.State(), err)", Without: "(o.Crashed == 0 && !isAttempt(j.cfg.Cluster.State(), err))"},
 	{Name: "a last attempt waits for a late report", File: "failure.go", With: "isLast || j.mayBeBehind(ctx)", Without: "j.mayBeBehind(ctx)"},
 	{Name: "an election delays the verdict", File: "failure.go", With: "isLast || j.mayBeBehind(ctx)", Without: "isLast"},
 	{Name: "the wait for a late report takes no slot", File: "failure.go", With: "ticket.Leave(false)", Without: ""},
@@ -90,4 +88,19 @@ var listRules = []fsmtest.Rule{
 
 func TestListRules(t *testing.T) {
 	fsmtest.CheckRules(t, listRules, "ListWaits|GivesNoList|PagesOfAnIndex|ShardsCopy|ListFails|TestCursor")
+}
+
+// momentRules are those of a turn's runs (ADR 155).
+var momentRules = []fsmtest.Rule{
+	{Name: "a later run names the first one's version", File: "turn.go", With: "run.Earlier = t.reads.release", Without: ""},
+	{Name: "a turn that writes notices a repair", File: "../entries/turnpage.go", With: "!k.isAt(v.Version)", Without: "k == nil"},
+	{Name: "a turn that only reads uses its snapshot", File: "reads.go", With: "case t.onlyReads():", Without: "case false:"},
+	{Name: "a snapshot holds its values", File: "../../keyvalue/store/frozentable.go", With: "Holds.Add(items.Oldest())", Without: "Holds.Add(0)"},
+	{Name: "a snapshot is released", File: "reads.go", With: "t.reads.snapshot.Release()", Without: ""},
+	{Name: "results count as memory", File: "reads.go", With: "return t.charge(view)", Without: "return nil"},
+	{Name: "one group leaves memory to others", File: "memory.go", With: "limit/4*3", Without: "limit"},
+}
+
+func TestMomentRules(t *testing.T) {
+	fsmtest.CheckRules(t, momentRules, "OnlyReadsKeeps|ASnapshot|RepairPrecedes|NewVersionGetsNo|HaveReadIsBounded|LeaveMemory")
 }

@@ -138,9 +138,7 @@ func readTaskReport(in *replica.Reader) *taskReport {
 	if hasTimedOut := in.Uint() != 0; hasTimedOut {
 		t.Failure.Status = durablekeys.StatusTimedOut
 	}
-	if len(in.B) > 0 { // release 0.8.0 ends here
-		t.Failure.Crashed, t.Failure.HasResponse = durablekeys.ReleaseID(in.Uint()), in.Uint() != 0
-	}
+	t.Failure.Crashed, t.Failure.HasResponse = durablekeys.ReleaseID(in.Uint()), in.Uint() != 0
 	return t
 }
 

@@ -120,22 +120,9 @@ func (j *taskJob) judge(ctx context.Context, task *entries.Task, ticket *schedul
 	o := durablekeys.Outcome{Status: reply.Status, Err: err, Crashed: j.crashOfRun(ctx, err, isLast, ticket), Due: task.Since}
 	o.Attempts, o.MaxPause, o.RetryAfter = task.Attempts, task.MaxPause, reply.RetryAfter
 
-	// Release 0.8.0 parks no task, and would pass a task's crashes on to its result. Only the attempts end its crashes.
-	st := j.cfg.Cluster.State()
-	countsCrashes := st.Level() >= fsm.LevelDefaults
-	switch {
-	case isLast && wasOnTrial:
-		o.IsExcused = true
-	case o.Crashed != 0:
-		o.IsExcused = countsCrashes
-	default:
-		o.IsExcused = !isAttempt(st, err)
-	}
+	o.IsExcused = (isLast && wasOnTrial) || o.Crashed != 0 || !isAttempt(j.cfg.Cluster.State(), err)
 
 	f := failureOf(task.Tries, o)
-	if !countsCrashes {
-		f.Crashed = 0
-	}
 	if f.Status == durablekeys.StatusTimedOut {
 		f.Error = "no reply within the task's timeout of " + task.Timeout.String()
 	}

@@ -301,9 +301,7 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 	defer t.noteResponses(reply.Respond) // after a refused commit, the calls only read in vain
 	defer t.notePublication(&reply.Effects)
 
-	if t.cfg.Cluster.State().Level() >= fsm.LevelDefaults {
-		t.AssignIDs(t.id, &reply.Effects)
-	}
+	t.AssignIDs(t.id, &reply.Effects)
 
 	isNoted := false
 	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// This file has the formats of the calls between nodes. Nodes of different releases exchange them, so only append to them.
+// This file has the formats of the calls between nodes. Nodes of different releases exchange them, so a change needs a feature level.
 
 // The first byte of a call.
 const (
@@ -22,8 +22,7 @@ const (
 	// callsGroupBatch has a delivery's origin, and then a whole call of callsBatch.
 	callsGroupBatch = 'g'
 	callsNotices    = 'n'
-	// callsQuestion needs feature level 17.
-	callsQuestion = 'a'
+	callsQuestion   = 'a'
 )
 
 // request is a client's request on its way to the leader.
@@ -31,11 +30,10 @@ type request struct {
 	group, key string
 	id         string
 	// receipt has no name if the request only reads.
-	receipt entries.Receipt
-	startBy time.Time
-	fields  []byte // see turnjson.Request.Fields
-	trace   durablekeys.Trace
-	// traceState and isSuspect end the call. Release 0.8.0 ignores them.
+	receipt    entries.Receipt
+	startBy    time.Time
+	fields     []byte // see turnjson.Request.Fields
+	trace      durablekeys.Trace
 	traceState durablekeys.TraceState
 	// isSuspect says that an earlier call has lost its owner.
 	isSuspect bool
@@ -105,11 +103,8 @@ func readRequest(in *replica.Reader) *request {
 	r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
 	r.deadline = readTime(in)
 	r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
-	r.trace = readTrace(in)
-	if len(in.B) > 0 { // release 0.8.0 ends here
-		r.traceState = durablekeys.ParseTraceState(readText(in))
-		r.isSuspect = in.Uint() != 0
-	}
+	r.trace, r.traceState = readTrace(in), durablekeys.ParseTraceState(readText(in))
+	r.isSuspect = in.Uint() != 0
 	return r
 }
 
