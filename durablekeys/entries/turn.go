@@ -234,15 +234,9 @@ const smallResponse = 1 << 10
 // Commit applies the effects of a turn, and writes its receipt. After an error, the caller must discard the writes. The kind
 // StaleRevision says that the key has changed since Begin.
 func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, now time.Time) (Result, error) {
-	k, err := t.open(shard, now)
+	k, err := t.reopen(shard, seen, now)
 	if err != nil {
 		return Result{}, err
-	}
-	if err := cmp.Or(t.Refusal, t.checkPause(k)); err != nil {
-		return Result{}, err
-	}
-	if !k.isAt(seen) {
-		return Result{}, errChanged()
 	}
 	if t.Cause != nil {
 		if err := t.Cause.consume(k, response); err != nil {
@@ -270,8 +264,24 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 	return k.result, nil
 }
 
-func errChanged() error {
-	return fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
+// Recheck returns the error with which Commit would refuse any effects.
+func (t *Turn) Recheck(shard Shard, seen Version, now time.Time) error {
+	_, err := t.reopen(shard, seen, now)
+	return err
+}
+
+func (t *Turn) reopen(shard Shard, seen Version, now time.Time) (*key, error) {
+	k, err := t.open(shard, now)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(t.Refusal, t.checkPause(k)); err != nil {
+		return nil, err
+	}
+	if !k.isAt(seen) {
+		return nil, fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
+	}
+	return k, nil
 }
 
 // isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.

@@ -243,7 +243,7 @@ func TestATurnCostsTheSameHoweverLargeItsFolders(t *testing.T) {
 
 		s.read, s.written, turn.Cause = 0, nil, &entries.Receipt{Name: "d"}
 		v, _ := turn.Begin(s, s.now)
-		page, err := turn.ReadPage(s, &v, durablekeys.Query{Prefix: "items/", After: "items/00020", Limit: 10}, s.now)
+		page, err := turn.ReadPage(s, &v, durablekeys.Query{Prefix: "items/", After: "items/00020", Limit: 10})
 		if err == nil {
 			_, err = turn.Commit(s, v.Version, new(sets("1", "items/new")), nil, s.now)
 		}

@@ -2,29 +2,16 @@ package entries
 
 import (
 	"slices"
-	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/sharding/logged"
 )
 
-// A turn reads more of its key's values in the state that Begin has found. That state is the shard itself while the key is
-// unchanged, a snapshot of the shard, or a view that has all values.
+// A turn reads more of its key's values in the state that Begin has found. That state is the shard itself after
+// [Turn.Recheck], a snapshot of the shard, or a view that has all values.
 
-// ReadPage returns the values that a query selects in the shard. The kind StaleRevision says that the key has changed since the view.
-func (t *Turn) ReadPage(shard Shard, v *View, q durablekeys.Query, now time.Time) (durablekeys.Details, error) {
-	k, err := t.open(shard, now)
-	if err != nil {
-		return durablekeys.Details{}, err
-	}
-	if !k.isAt(v.Version) {
-		return durablekeys.Details{}, errChanged()
-	}
-	return t.ReadPageFrom(shard, v, q)
-}
-
-// ReadPageFrom returns the values that a query selects among entries from the moment of the view.
-func (t *Turn) ReadPageFrom(values Values, v *View, q durablekeys.Query) (durablekeys.Details, error) {
+// ReadPage returns the values that a query selects among entries from the moment of the view.
+func (t *Turn) ReadPage(values Values, v *View, q durablekeys.Query) (durablekeys.Details, error) {
 	k := key{name: HeadName(t.Key), head: v.head}
 	if err := k.read(values, q); err != nil {
 		return durablekeys.Details{}, err

@@ -107,8 +107,9 @@ func (t *turn) timeLeft() (time.Duration, error) {
 	return min(service.Timeouts.WithDefaults().Request.Std()-spent, untilEntryGivesUp), nil
 }
 
-// ask returns the result of a read with questions. Its error has the kind NoAnswer if one of them has failed.
-func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error) {
+// ask returns the result of a read with questions. Its error has the kind NoAnswer if one of them has failed. held is the
+// size of what the turn has read before.
+func (t *turn) ask(ctx context.Context, read *turnjson.Questions, held int) ([]byte, error) {
 	defer t.execution.measureRead()()
 
 	count := len(read.List)
@@ -122,7 +123,7 @@ func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error
 
 	timed, stop := context.WithTimeoutCause(ctx, timeout, errLate)
 	defer stop()
-	r := &fanOut{asker: t, list: read.List, share: t.questionBudget()/count - 1, answers: make([][]byte, count), took: make([]time.Duration, count)}
+	r := &fanOut{asker: t, list: read.List, held: held, share: t.questionBudget()/count - 1, answers: make([][]byte, count), took: make([]time.Duration, count)}
 	failed, err := r.run(timed)
 	t.execution.questions += int(r.caused.Load())
 	if err == nil {
@@ -133,11 +134,13 @@ func (t *turn) ask(ctx context.Context, read *turnjson.Questions) ([]byte, error
 
 	t.execution.asked = nil // the history names only the question that has failed
 	t.noteAsked(read.List[failed : failed+1])
-	t.execution.unanswered = cmp.Or(read.List[failed].Group, t.group)
-	if lateness(ctx) != nil {
-		return nil, err
+	if lateness(ctx) == nil {
+		err = interrupted(ctx, err)
 	}
-	return nil, interrupted(ctx, err)
+	if fsm.KindOf(err) == durablekeys.NoAnswer {
+		t.execution.unanswered = cmp.Or(read.List[failed].Group, t.group)
+	}
+	return nil, err
 }
 
 // noteAsked keeps questions for the turn's outcome, without their bodies.
@@ -174,8 +177,12 @@ type fanOut struct {
 	share   int
 	answers [][]byte
 	took    []time.Duration
-	// next is the position of the next question to ask. caused counts the questions, and size the bytes of the answers.
-	next, caused, size atomic.Int64
+	// next is the position of the next question to ask, and caused counts the questions.
+	next, caused atomic.Int64
+
+	// size is that of the answers so far, and held that of the asker's earlier reads. mu also guards the asker's charge.
+	mu         sync.Mutex
+	size, held int
 }
 
 // run asks all questions. It returns the first error, which ends the others, and the position of its question.
@@ -223,11 +230,23 @@ func (r *fanOut) askUntilDone(ctx context.Context) (failed int, err error) {
 
 		r.answers[n], r.took[n] = a.response, time.Since(began)
 		r.caused.Add(int64(1 + a.delivered))
-		if r.size.Add(int64(len(a.response))) > maxReadResults {
-			return int(n), errBadReply(errReadResults())
+		if err := r.keep(a.response); err != nil {
+			return int(n), err
 		}
 	}
 	return 0, nil
+}
+
+// keep counts an answer as soon as it arrives, because the read may wait long for another.
+func (r *fanOut) keep(answer []byte) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.size += len(answer)
+	if r.size > maxReadResults {
+		return errBadReply(errReadResults())
+	}
+	return r.asker.charge(r.held + r.size)
 }
 
 // send repeats a question as a GET is repeated, until its context ends or its key has had no leader for too long.

@@ -36,20 +36,23 @@ func newMemoryPool(bytes int64, content string) *memoryPool {
 }
 
 // enter counts bytes, or refuses them. Whatever waits in no key's queue has no key here.
-func (p *memoryPool) enter(k keyID, bytes int) error {
+func (p *memoryPool) enter(k keyID, bytes int) error { return p.grow(k, 0, bytes) }
+
+// grow raises one turn's bytes. Only the bytes of others can refuse that, so a turn that is alone always fits.
+func (p *memoryPool) grow(k keyID, from, to int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	switch {
-	case k.key != "" && p.byKey[k] >= maxKeyQueue:
+	case k.key != "" && p.byKey[k]-from >= maxKeyQueue:
 		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting for this key", p.content)
-	case p.byGroup[k.group] >= p.groupLimit:
+	case p.byGroup[k.group]-from >= p.groupLimit:
 		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting for this service's keys", p.content)
-	case p.total >= p.limit:
+	case p.total-from >= p.limit:
 		return fsm.Errorf(fsm.Exhausted, "", "", "too many %s are waiting at the node that stores this key", p.content)
 	}
 
-	p.add(k, bytes)
+	p.add(k, to-from)
 	return nil
 }
 

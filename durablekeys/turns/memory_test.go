@@ -2,6 +2,7 @@ package turns_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -78,5 +79,31 @@ func TestWaitingRequestsLeaveMemoryForReadsAndForOtherGroups(t *testing.T) {
 			}
 		}
 		w.want(fmt.Sprint(tally(results)), "map[200:48 exhausted:12]")
+	})
+}
+
+func TestAnswersTakeMemoryWhileTheirReadWaitsForAnother(t *testing.T) {
+	withQuestions(t, func(t *testing.T, w *world, _ *scripted) {
+		w.post("large", replying(`{"values": {"n": "`+strings.Repeat("x", 200_000)+`"}}`))
+		w.boundTurns(8 << 20)
+
+		var results []<-chan string
+		for range 30 {
+			results = append(results, w.begin("GET", "a", asking(questionList(`{"key": "large"}`, questionTo("b", `{"seconds": 20}`)))))
+		}
+		pass(5 * time.Second)
+		if waiting := slices.DeleteFunc(slices.Clone(results), func(r <-chan string) bool { return len(r) > 0 }); len(waiting) != 8 {
+			t.Errorf("%d turns are waiting with a large answer", len(waiting))
+		}
+		tally(results)
+	})
+}
+
+func TestATurnThatIsAloneFitsAnyMemory(t *testing.T) {
+	withQuestions(t, func(_ *testing.T, w *world, _ *scripted) {
+		large := `"` + strings.Repeat("x", 400_000) + `"`
+		w.post("a", replying(`{"values": {"n": `+large+`, "items/1": `+large+`}}`))
+		w.boundTurns(1 << 20)
+		w.want(w.ask("n1", "GET", "a", `{"reads": [`+allItems+`,`+allItems+`], "reply": {}}`), "200 ")
 	})
 }

@@ -27,53 +27,73 @@ type reads struct {
 
 // read adds the result of a reply's read to the view, for the next run.
 func (t *turn) read(ctx context.Context, view *entries.View, read *turnjson.Read) (err error) {
-	if err := t.charge(view); err != nil {
+	if err := t.charge(view.Size()); err != nil {
 		return err
 	}
 
 	var result []byte
-	switch {
-	case read.Values != nil:
+	if read.Values != nil {
 		result, err = t.readValues(ctx, view, *read.Values)
-	case read.Index != nil:
-		result, err = t.readIndex(ctx, read.Index)
-		t.reads.size += len(result)
-	case read.Questions != nil:
-		result, err = t.ask(ctx, read.Questions)
-		t.reads.size += len(result)
+	} else {
+		result, err = t.readOtherKeys(ctx, view, read)
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	}
-	if t.reads.size > maxReadResults {
+	case t.reads.size > maxReadResults:
 		return errBadReply(errReadResults())
 	}
 
 	view.Results = append(view.Results, result)
-	return t.charge(view)
+	return t.charge(view.Size())
+}
+
+// readOtherKeys returns the result of a read of an index, or with questions.
+func (t *turn) readOtherKeys(ctx context.Context, view *entries.View, read *turnjson.Read) (result []byte, err error) {
+	if read.Index != nil {
+		result, err = t.readIndex(ctx, read.Index)
+	} else {
+		result, err = t.ask(ctx, read.Questions, view.Size())
+	}
+	t.reads.size += len(result)
+
+	if err == nil && !t.onlyReads() {
+		err = t.continueAt(ctx, view, func(entries.Shard) error { return nil })
+	}
+	return result, err
+}
+
+// continueAt runs a step of a turn that may write, if that could still be committed. Its next run may call another system, so
+// it ends here if the node has lost the lead, and begins again if the key has changed.
+func (t *turn) continueAt(ctx context.Context, view *entries.View, run func(entries.Shard) error) error {
+	err := t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+		if err := t.Recheck(shard, view.Version, now); err != nil {
+			return entries.Result{}, err
+		}
+		return entries.Result{}, run(shard)
+	})
+	if fsm.KindOf(err) == fsm.StaleRevision || t.isDiscarded.Load() {
+		return errConflict
+	}
+	return err
 }
 
 // readValues returns the result of a read of the key's own values, in the state of the view.
 func (t *turn) readValues(ctx context.Context, view *entries.View, q durablekeys.Query) ([]byte, error) {
 	var page durablekeys.Details
-	var err error
-	switch {
-	case view.IsWhole():
-		page, err = t.ReadPageFrom(t.ValuesIn(view), view, q)
-	case t.onlyReads():
-		err = t.reads.snapshot.Read(ctx, func(values entries.Values) (err error) {
-			page, err = t.ReadPageFrom(values, view, q)
-			return err
-		})
-	default:
-		err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
-			page, err = t.ReadPage(shard, view, q, now)
-			return entries.Result{}, err
-		})
+	readFrom := func(values entries.Values) (err error) {
+		page, err = t.ReadPage(values, view, q)
+		return err
 	}
 
-	if fsm.KindOf(err) == fsm.StaleRevision {
-		return nil, errConflict
+	var err error
+	switch {
+	case !t.onlyReads():
+		err = t.continueAt(ctx, view, func(shard entries.Shard) error { return readFrom(shard) })
+	case view.IsWhole():
+		err = readFrom(t.ValuesIn(view))
+	default:
+		err = t.reads.snapshot.Read(ctx, readFrom)
 	}
 	if err != nil {
 		return nil, blameReply(err)
@@ -86,18 +106,18 @@ func (t *turn) readValues(ctx context.Context, view *entries.View, q durablekeys
 	return turnjson.PageResult(page), nil
 }
 
-// charge counts what a view has gained until [turn.forgetReads]. It counts twice, because each run has a copy. A small gain
-// is free, so large reads do not fail the checks of sessions beside them.
-func (t *turn) charge(view *entries.View) error {
-	bytes := 2 * view.Size()
-	if bytes-t.reads.charged <= requestOverhead {
+// charge raises the memory of what the turn has read to a size, until [turn.forgetReads]. That counts twice, because each run has
+// a copy. A small gain is free, so large reads do not fail the checks of sessions beside them.
+func (t *turn) charge(size int) error {
+	k, earlier := keyID{group: t.group}, t.reads.charged
+	if 2*size-earlier <= requestOverhead {
 		return nil
 	}
-	if err := t.cfg.results.enter(keyID{group: t.group}, bytes-t.reads.charged); err != nil {
+	if err := t.cfg.results.grow(k, earlier, 2*size); err != nil {
 		return err
 	}
 
-	t.reads.charged = bytes
+	t.reads.charged = 2 * size
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/durablekeys"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // These tests check that all runs of a turn see one state of its key, and one version of its program.
@@ -99,7 +100,7 @@ func TestASnapshotKeepsReplacedValuesOnlyUntilItsTurnEnds(t *testing.T) {
 	})
 }
 
-// A turn that writes reads its shard, and a GET a snapshot. Without folders, both read the values that they carry.
+// A turn that writes reads its shard, and a GET a snapshot. Without folders, a GET reads the values that it carries.
 func TestAllSourcesOfValuesGiveTheSamePages(t *testing.T) {
 	withQuestions(t, func(t *testing.T, w *world, _ *scripted) {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -128,19 +129,21 @@ func TestAllSourcesOfValuesGiveTheSamePages(t *testing.T) {
 
 // Not even a reply that commits nothing may rest on two states.
 func TestATurnThatWritesBeginsAgainIfARepairPrecedesItsRead(t *testing.T) {
-	withQuestions(t, func(_ *testing.T, w *world, p *scripted) {
-		w.post("a", replying(`{"values": {"requests": 1, "items/1": 1}}`))
-		result := w.begin("POST", "a", `{"seconds": 1, "reads": [`+allItems+`], "reply": {"status": 500}}`)
-		w.Until("the first run has begun", func() bool { return len(p.readingRuns("a")) > 0 })
-		w.repair(setRequests("a", 5))
-		<-result
+	for _, read := range []string{allItems, toB, noEntries} {
+		withQuestions(t, func(_ *testing.T, w *world, p *scripted) {
+			w.post("a", replying(`{"values": {"requests": 1, "items/1": 1}}`))
+			result := w.begin("POST", "a", `{"seconds": 1, "reads": [`+read+`], "reply": {"status": 500}}`)
+			w.Until("the first run has begun", func() bool { return len(p.readingRuns("a")) > 0 })
+			w.repair(setRequests("a", 5))
+			<-result
 
-		var got []string
-		for _, r := range p.readingRuns("a") {
-			got = append(got, fmt.Sprintf("%s with %d", r.Values["requests"], len(r.Reads)))
-		}
-		w.want(strings.Join(got, ", "), "1 with 0, 5 with 0, 5 with 1")
-	})
+			var got []string
+			for _, r := range p.readingRuns("a") {
+				got = append(got, fmt.Sprintf("%s with %d", r.Values["requests"], len(r.Reads)))
+			}
+			w.want(strings.Join(got, ", "), "1 with 0, 5 with 0, 5 with 1")
+		})
+	}
 }
 
 func TestANewVersionGetsNoResultThatTheOldOneHasAskedFor(t *testing.T) {
@@ -166,4 +169,34 @@ func TestANewVersionGetsNoResultThatTheOldOneHasAskedFor(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestOverlappingSnapshotsLetAShortDiskBeCompacted(t *testing.T) {
+	tier.Require(t, tier.CI)
+	withQuestions(t, func(t *testing.T, w *world, _ *scripted) {
+		disk := w.restartWithSpace(w.leader("a"))
+		w.awaitAllReplicas()
+		large := func(n int) string {
+			return replying(fmt.Sprintf(`{"values": {"items/1": "%d%s"}}`, n, strings.Repeat("x", 1_000_000)))
+		}
+		w.post("a", large(0))
+		pass(time.Second)
+
+		var results []<-chan string
+		read := func() {
+			results = append(results, w.begin("GET", "a", `{"seconds": 1, "reads": [`+allItems+`], "reply": {}}`))
+			pass(500 * time.Millisecond)
+		}
+		defer shrinkTo(disk, 230*mib)()
+		var largest int64
+		for n := range 90 {
+			read()
+			w.want(w.post("a", large(n)), "200 ")
+			largest = max(largest, disk.Size())
+		}
+
+		if got := tally(results); got["200"] != len(results) || largest > 75*mib {
+			t.Errorf("the log has grown to %d MiB, and the reads have ended with %v", largest/mib, got)
+		}
+	})
 }

@@ -93,14 +93,18 @@ func TestListRules(t *testing.T) {
 // momentRules are those of a turn's runs (ADR 155).
 var momentRules = []fsmtest.Rule{
 	{Name: "a later run names the first one's version", File: "turn.go", With: "run.Earlier = t.reads.release", Without: ""},
-	{Name: "a turn that writes notices a repair", File: "../entries/turnpage.go", With: "!k.isAt(v.Version)", Without: "k == nil"},
-	{Name: "a turn that only reads uses its snapshot", File: "reads.go", With: "case t.onlyReads():", Without: "case false:"},
-	{Name: "a snapshot holds its values", File: "../../keyvalue/store/frozentable.go", With: "Holds.Add(items.Oldest())", Without: "Holds.Add(0)"},
+	{Name: "a turn that writes notices a repair", File: "reads.go", With: "t.Recheck(shard, view.Version, now)", Without: "ctx.Err()"},
+	{Name: "it does so after a question too", File: "reads.go", With: "err == nil && !t.onlyReads()", Without: "false"},
+	{Name: "a turn that only reads uses its snapshot", File: "reads.go", With: "case !t.onlyReads():", Without: "case true:"},
+	{Name: "a snapshot holds its values", File: "../../keyvalue/store/durablesnapshot.go", With: "Add(content.Items().Oldest())", Without: "Add(0)"},
 	{Name: "a snapshot is released", File: "reads.go", With: "t.reads.snapshot.Release()", Without: ""},
-	{Name: "results count as memory", File: "reads.go", With: "return t.charge(view)", Without: "return nil"},
+	{Name: "snapshots delay no compaction", File: "../../keyvalue/store/clean.go", With: "if c.oldestHeldForLong() != 0 {", Without: "if c.oldestHeld() != 0 {"},
+	{Name: "results count as memory", File: "reads.go", With: "return t.charge(view.Size())", Without: "return nil"},
+	{Name: "answers count as they arrive", File: "ask.go", With: "r.asker.charge(r.held + r.size)", Without: "nil"},
+	{Name: "a turn that is alone fits", File: "memory.go", With: "p.byGroup[k.group]-from", Without: "p.byGroup[k.group]"},
 	{Name: "one group leaves memory to others", File: "memory.go", With: "limit/4*3", Without: "limit"},
 }
 
 func TestMomentRules(t *testing.T) {
-	fsmtest.CheckRules(t, momentRules, "OnlyReadsKeeps|ASnapshot|RepairPrecedes|NewVersionGetsNo|HaveReadIsBounded|LeaveMemory")
+	fsmtest.CheckRules(t, momentRules, "OnlyReadsKeeps|Snapshot|RepairPrecedes|NewVersionGetsNo|Memory")
 }

@@ -87,6 +87,14 @@ func (c *cleaner) awaitsRelease(ctx context.Context) bool {
 // oldestHeld returns the oldest record that a frozen table may read; 0 for none. If the disk is about to be full, only tables
 // that must be set aside count: copies and backups begin again, and exports and jobs fail.
 func (c *cleaner) oldestHeld() uint64 {
+	if c.e.space.isPressed() {
+		return c.oldestHeldForLong()
+	}
+	return logged.Older(c.oldestHeldForLong(), c.e.turnHolds.Oldest())
+}
+
+// oldestHeldForLong is [cleaner.oldestHeld] without the snapshots of turns. Each of those ends soon, but they may always overlap.
+func (c *cleaner) oldestHeldForLong() uint64 {
 	var aside, others uint64
 	c.e.each(func(s *shard) {
 		aside = logged.Older(aside, s.Items().OldestAside())
@@ -242,7 +250,7 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 	if garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
 		return true
 	}
-	if c.oldestHeld() != 0 { // the log would have all data twice until the release
+	if c.oldestHeldForLong() != 0 { // the log would have all data twice until the release
 		return true
 	}
 
@@ -262,7 +270,7 @@ func (c *cleaner) markLog() (last uint64) {
 // has taken the space that a new one would need.
 func (c *cleaner) resumeRewrite(ctx context.Context, free int64) {
 	mark := c.e.self.Replaces
-	if mark == 0 || c.e.eraser.pass != nil || c.oldestHeld() != 0 {
+	if mark == 0 || c.e.eraser.pass != nil || c.oldestHeldForLong() != 0 {
 		return
 	}
 

@@ -11,18 +11,20 @@ import (
 // turnSnapshot implements [turns.Snapshot]. It shares the shard's memory until a write changes that, and delays no write.
 type turnSnapshot struct {
 	content replica.Frozen
-	table   frozenTable
+	values  *logged.Reader
+	shard   logged.Shard
+	release func()
 }
 
 // snapshotOf freezes the newest entries of a shard, whose lock the caller has.
 func (e *engine) snapshotOf(s *shard) turnSnapshot {
 	content := s.FreezeAll()
-	return turnSnapshot{content: content, table: e.freeze(s, content)}
+	return turnSnapshot{content: content, values: e.values, shard: s.loggedID(), release: e.turnHolds.Add(content.Items().Oldest())}
 }
 
 // Read implements [turns.Snapshot].
 func (s turnSnapshot) Read(ctx context.Context, run func(entries.Values) error) error {
-	loads := s.table.e.values.Begin(s.table.shard)
+	loads := s.values.Begin(s.shard)
 	value := &lazyValue{loads: loads}
 	scan := entries.Scanner(func(span logged.Span, yield func(string, entries.LazyValue) bool) {
 		s.content.ScanSpan(span, func(i item) bool {
@@ -43,4 +45,4 @@ func (s turnSnapshot) Read(ctx context.Context, run func(entries.Values) error) 
 }
 
 // Release implements [turns.Snapshot].
-func (s turnSnapshot) Release() { s.table.release() }
+func (s turnSnapshot) Release() { s.release() }

@@ -110,9 +110,11 @@ type engine struct {
 	number   uint64 // of the store
 	writer   *writer
 	values   *logged.Reader
-	memory   *memory
-	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
-	seeing   sync.Mutex                // while seen moves on
+	// turnHolds keeps the records that the snapshots of turns may read.
+	turnHolds logged.Holds
+	memory    *memory
+	seen      atomic.Pointer[fsm.State] // up to which all rows were seen
+	seeing    sync.Mutex                // while seen moves on
 
 	// The jobs that have state of their own.
 	tender    *tender

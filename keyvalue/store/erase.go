@@ -40,7 +40,7 @@ const (
 	catchUpRounds = 3
 )
 
-var errOldRecords = errors.New("its log still has old records, which a backup, a job or the copy of a shard may be reading")
+var errOldRecords = errors.New("its log still has old records, which a backup, a job, a turn or the copy of a shard may be reading")
 
 // eraser removes deleted and overwritten values of durable keys from the log, in passes. It deletes nothing itself: it has
 // the cleaner write every shard again, and drop the old records. See ADR 132.

@@ -30,18 +30,33 @@ func (d *diagnosis) slowAnswers(asker string) verdict {
 	if f.Times.Typical() < slowness.MinWait || totalTime(f) <= totalTime(program) {
 		return verdict{}
 	}
-	return verdict{place: client.PlaceDependency, cause: fmt.Sprintf("its turns wait %s for the answers of group %s", rounded(f.Times.Typical()), asked),
-		hint: fmt.Sprintf("`paceline durable list %s --busiest` names the keys that are asked most, and `paceline group why %[1]s` says what slows that group", asked)}
+	cause := fmt.Sprintf("its turns wait %s for the answers of group %s", rounded(f.Times.Typical()), asked)
+	return askedVerdict(asker, asked, cause, "`paceline durable list "+asked+" --busiest` names the keys that are asked most")
 }
 
 func totalTime(f Flow) float64 { return float64(f.Times.Count) * f.Times.Typical().Seconds() }
 
-// missingAnswers returns the verdict on a group whose requests fail because their questions do.
-func (d *diagnosis) missingAnswers(t trouble) verdict {
-	v := verdict{place: client.PlaceDependency, hint: "`paceline durable turns " + t.Name + "` names the asked group, and says why its answers are missing"}
-	if asked, _ := d.worstAskedGroup(t.Name, t.errors.from, func(f Flow) float64 { return float64(f.Errors) }); asked != "" {
-		v.cause = "the questions to group " + asked + " fail"
-		v.hint = "`paceline durable turns " + t.Name + "` says why; also see `paceline group why " + asked + "`"
+// missingAnswers returns the verdict on a group whose questions have failed since a time, or zero.
+func (d *diagnosis) missingAnswers(asker string, since time.Time) verdict {
+	asked, _ := d.worstAskedGroup(asker, since, func(f Flow) float64 { return float64(f.Errors) })
+	if asked == "" {
+		return verdict{}
 	}
-	return v
+	return askedVerdict(asker, asked, "the questions to group "+asked+" fail", "`paceline durable turns "+asker+"` says why")
+}
+
+// waitsForAnswers returns the verdict on a group whose keys are held by questions that are slow or hang, or zero.
+func (d *diagnosis) waitsForAnswers(asker string) verdict {
+	since := d.Now.Add(-recentWindow)
+	if _, f := d.worstAskedGroup(asker, since, func(f Flow) float64 { return float64(f.Errors) }); 2*f.Errors > f.Requests {
+		return d.missingAnswers(asker, since)
+	}
+	return d.slowAnswers(asker)
+}
+
+func askedVerdict(asker, asked, cause, hint string) verdict {
+	if asked == asker {
+		return verdict{place: client.PlaceKey, cause: cause, hint: hint}
+	}
+	return verdict{place: client.PlaceDependency, cause: cause, hint: hint + ", and `paceline group why " + asked + "` says what is wrong with that group"}
 }

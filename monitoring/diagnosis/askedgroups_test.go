@@ -19,7 +19,10 @@ func TestTheAskersVerdictNamesTheAskedGroup(t *testing.T) {
 	}{
 		"answers are slow": {stream{takes: 900 * ms, asks: 880 * ms}, "requests_slow web", client.PlaceDependency, slowAnswers, "durable list accounts --busiest"},
 		"they fill the queues": {
-			stream{takes: 900 * ms, asks: 880 * ms, errors: 0.5, cause: "no_turn"}, "requests_failing web,requests_slow web", client.PlaceDependency, slowAnswers, "durable list accounts --busiest",
+			stream{takes: 900 * ms, asks: 880 * ms, errors: 0.3, cause: "no_turn"}, "requests_failing web,requests_slow web", client.PlaceDependency, slowAnswers, "durable list accounts --busiest",
+		},
+		"they hang, and fill the queues": {
+			stream{takes: 20 * ms, asks: 5 * ms, errors: 1, cause: "no_turn"}, "requests_failing web", client.PlaceDependency, "the questions to group accounts fail", "group why accounts",
 		},
 		"they are missing": {
 			stream{takes: 20 * ms, asks: 5 * ms, errors: 1, cause: "no_answer"}, "requests_failing web", client.PlaceDependency, "the questions to group accounts fail", "group why accounts",

@@ -20,7 +20,7 @@ func keyQueueLong(d *diagnosis) {
 		if long := longQueues(reports, name); long.Keys > 0 {
 			message := fmt.Sprintf("group %s has %s with a long queue: %s waiting, for up to %s",
 				name, format.Count(long.Keys, "durable key"), format.Count(long.Requests, "request"), format.Duration(long.Delay.Round(time.Second)))
-			v := d.slowAnswers(name)
+			v := d.waitsForAnswers(name)
 			if v.cause != "" {
 				message += "; " + v.cause
 			}

@@ -85,12 +85,11 @@ func (d *diagnosis) failingPart(t trouble) verdict {
 	case other != nil:
 		return verdict{place: client.PlaceDependency, hint: "group " + other.Name + ", on which it depends, has only just become healthy" + otherwise}
 	case isMost(causeNoAnswer):
-		return d.missingAnswers(t)
-	case isMost(causeNoTurn) && d.slowAnswers(t.Name) != verdict{}:
-		return d.slowAnswers(t.Name)
+		unknownGroup := verdict{place: client.PlaceDependency, hint: "`paceline durable turns " + t.Name + "` names the asked group, and says why its answers are missing"}
+		return cmp.Or(d.missingAnswers(t.Name, t.errors.from), unknownGroup)
 	case isMost(causeNoTurn):
-		return verdict{place: client.PlaceKey, hint: fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
-			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(t.Name), fsm.DurableDataName(t.Name), t.Name)}
+		return cmp.Or(d.waitsForAnswers(t.Name), verdict{place: client.PlaceKey, hint: fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
+			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(t.Name), fsm.DurableDataName(t.Name), t.Name)})
 	case i != nil && d.hasNodeFinding(i.Node):
 		return verdict{place: client.PlaceNode, cause: d.describe(i) + " has nearly all errors", hint: "first repair node " + i.Node, instances: i.ID}
 	case i != nil && d.mayBeOneClient(i, t.errors.from):

@@ -63,6 +63,7 @@ type instance struct {
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
 	alarms          atomic.Int64 // the alarms among stats.inflight
 	tasks           atomic.Int64 // and the tasks
+	questions       atomic.Int64 // and the questions
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	handledAlarmAt  atomic.Int64 // see noteHandledAlarm; 0 for never
 	ejection        ejection.State

@@ -83,6 +83,9 @@ func (x *exchange) attemptAtOwner() keyAttempt {
 	} else if x.shard.isBackground() {
 		x.up.alarms.Add(1)
 		defer x.up.alarms.Add(-1)
+	} else if x.shard.isQuestion() {
+		x.up.questions.Add(1)
+		defer x.up.questions.Add(-1)
 	}
 
 	c, o, err := x.attempt()

@@ -29,7 +29,7 @@ func (c *comparedVersions) readQuestions(now time.Duration) *shardtrial.Reading 
 	if c.questions == nil {
 		return nil
 	}
-	return c.questions.Read(now, c.atNewOwners(func(*instance) int { return 0 }))
+	return c.questions.Read(now, c.atNewOwners(func(i *instance) int { return int(i.questions.Load()) }))
 }
 
 // recordQuestion counts the attempt of a question at x.up.

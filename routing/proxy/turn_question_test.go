@@ -148,6 +148,43 @@ func (f *turnFleet) questionFinding() shardtrial.Finding {
 	return got.Questions.Assess(time.Now(), 1)
 }
 
+// newRolloutOfHandles has the owner n on trial, between two versions with turns.
+func newRolloutOfHandles(t *testing.T, old, next []string, program http.HandlerFunc) *turnFleet {
+	f := newPlainFleet(t, fsm.Service{}, describesRequest)
+	first, _ := f.State().Groups.Get("web")
+	g := *first
+	g.Version++
+	f.Must(fsm.PutTemplate{Template: fsm.Template{Name: g.Template, Driver: "process", Command: "/old", Turns: true, Handles: old}}, fsm.PutGroup{Group: g})
+	f.Run("web", "old", "n1", f.server(describesRequest), fsm.Healthy)
+	f.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "a test"})
+	f.Report("i1", fsm.Stopped, "")
+	f.Must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
+
+	f.addTurns(program, next...)
+	f.giveTo("n")
+	return f
+}
+
+func TestAVersionIsUnprovenWhileItsFirstQuestionHangs(t *testing.T) {
+	questions, arrived, answer := []string{fsm.HandlesQuestions}, make(chan struct{}), make(chan struct{})
+	f := newRolloutOfHandles(t, questions, questions, func(w http.ResponseWriter, _ *http.Request) {
+		close(arrived)
+		<-answer
+		_, _ = io.WriteString(w, "200 ")
+	})
+
+	var asking sync.WaitGroup
+	asking.Go(func() { _, _ = f.run(t.Context(), durablekeys.KindQuestion, "a", "") })
+	<-arrived
+	during := f.questionFinding()
+	close(answer)
+	asking.Wait()
+
+	if after := f.questionFinding(); !during.IsUnproven || after.IsUnproven {
+		t.Errorf("while it hangs: %+v; after its answer: %+v", during, after)
+	}
+}
+
 func TestQuestionsAreJudgedApartFromTheClients(t *testing.T) {
 	questions := []string{fsm.HandlesQuestions}
 	for name, c := range map[string]struct {
@@ -162,18 +199,7 @@ func TestQuestionsAreJudgedApartFromTheClients(t *testing.T) {
 		"the old one did so too": {nil, nil, "200", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newPlainFleet(t, fsm.Service{}, describesRequest)
-			old, _ := f.State().Groups.Get("web")
-			g := *old
-			g.Version++
-			f.Must(fsm.PutTemplate{Template: fsm.Template{Name: g.Template, Driver: "process", Command: "/old", Turns: true, Handles: c.old}}, fsm.PutGroup{Group: g})
-			f.Run("web", "old", "n1", f.server(describesRequest), fsm.Healthy)
-			f.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "a test"})
-			f.Report("i1", fsm.Stopped, "")
-			f.Must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: fsmtest.Term, State: fsm.RolloutSucceeded})
-			f.addTurns(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }, c.next...)
-			f.giveTo("n")
-
+			f := newRolloutOfHandles(t, c.old, c.next, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 			for key := range 16 {
 				run := &durablekeys.Run{Group: "web", Key: fmt.Sprint(key / 2), Kind: durablekeys.KindQuestion, Needs: fsm.HandlesQuestions, JSON: []byte(c.reply)}
 				run.Accept = func(reply []byte) (int, error) {

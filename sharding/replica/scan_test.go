@@ -155,7 +155,7 @@ func BenchmarkTurnBesideDeletedValues(b *testing.B) {
 				for b.Loop() {
 					view, err := turn.Begin(s, now)
 					for _, q := range c.queries {
-						_, err = turn.ReadPage(s, &view, q, now)
+						_, err = turn.ReadPage(s, &view, q)
 					}
 					if err != nil {
 						b.Fatal(err)

@@ -35,7 +35,8 @@ func (x *exchange) excuseTask() {
 	_, _ = io.WriteString(x.w, downReply) // the proxy notices a lost reply
 }
 
-// WrapTurnSender returns a sender with which a task uses no attempt while its program is down.
+// WrapTurnSender returns a sender with which a task uses no attempt while its program is down, and a turn
+// begins again after a save.
 func (all *Programs) WrapTurnSender(next durablekeys.TurnSender) durablekeys.TurnSender {
 	return excusingSender{programs: all, next: next}
 }
@@ -49,8 +50,11 @@ type excusingSender struct {
 // SendTurn implements [durablekeys.TurnSender].
 func (s excusingSender) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 	p := s.programs.Find(run.Group)
-	if p == nil || run.Kind != durablekeys.KindTask {
+	if p == nil {
 		return s.next.SendTurn(ctx, run)
+	}
+	if run.Kind != durablekeys.KindTask {
+		return s.sendToOneSave(ctx, p.relay, run)
 	}
 
 	accept := run.Accept

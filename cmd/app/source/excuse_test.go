@@ -4,6 +4,7 @@ package source_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -147,4 +148,31 @@ func TestATimeoutUsesNoAttemptDuringAStart(t *testing.T) {
 	if got := timeOut(f); got != fsm.Unavailable {
 		t.Errorf("a program that has not started: got %q, want the error of a run without an owner", got)
 	}
+}
+
+func TestATurnBeginsAgainAfterASave(t *testing.T) {
+	f := runTurns(t, func(w http.ResponseWriter, _ func()) { _, _ = io.WriteString(w, "{}") })
+	send := func(earlier fsm.Release) (fsm.Release, error) {
+		run := &durablekeys.Run{Group: "web", Earlier: earlier}
+		proxy := senderFunc(func(run *durablekeys.Run) error {
+			run.Release = fsm.Release{Template: "web", Version: 1}
+			return nil
+		})
+		err := f.programs.WrapTurnSender(proxy).SendTurn(t.Context(), run)
+		return run.Release, err
+	}
+
+	f.post("turn")
+	first, _ := send(fsm.Release{})
+	if _, err := send(first); err != nil {
+		t.Fatal(err)
+	}
+
+	f.save("handler.txt", "new")
+	eventually.Succeeds(t, "a later run is refused", func() error {
+		if _, err := send(first); fsm.KindOf(err) != durablekeys.OtherVersion {
+			return fmt.Errorf("its error is %v", err)
+		}
+		return nil
+	})
 }

@@ -11,6 +11,8 @@ import (
 
 // target is where requests go until the next save or failure.
 type target struct {
+	// number is its position among all targets of the relay.
+	number int
 	// addresses are those at which the program may listen. Without any, requests get failure.
 	addresses []string
 	failure   string
@@ -37,6 +39,7 @@ type relay struct {
 	// current is nil while requests are held, and running counts those at the program, except streams.
 	current *target
 	running int
+	targets int
 	changed async.Signal
 	// lastLeft is when a request has last ended. activeSeconds counts the seconds in which one has begun at the newest target,
 	// of which the last began at activeSince.
@@ -52,6 +55,8 @@ func (r *relay) open(t *target) {
 		close(r.current.retired)
 	}
 	if t != nil {
+		r.targets++
+		t.number = r.targets
 		t.retired = make(chan struct{})
 		r.activeSeconds = 0
 	}

@@ -21,7 +21,7 @@ const (
 	awaitsTrafficCheck = "a new instance has to pass its traffic check"
 	awaitsSuccess      = "a new instance has to serve the requests for its shards"
 	awaitsAlarm        = "a new instance has to handle an alarm or a message"
-	awaitsComparison   = "the new version failed its requests, alarms or messages, so the old one got its shards back for a comparison"
+	awaitsComparison   = "the new version failed its requests, questions, alarms or messages, so the old one got its shards back for a comparison"
 )
 
 // isOnTrial reports whether the rollout's version has to prove itself on real keys.
