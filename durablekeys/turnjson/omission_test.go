@@ -23,7 +23,6 @@ func TestAnOmissionNeitherAcceptsNorSelectsAll(t *testing.T) {
 		`{"status": 0, ` + zeroRead + `}`: namesNothing,
 
 		`{"read": {"prefix": null, "limit": 5}}`:                       "prefix is null",
-		`{"read": {"names": null, "reverse": true}}`:                   "names is null",
 		`{"read": {"index": null, "limit": 5}}`:                        "index is null",
 		`{"read": {"index": "i", "prefix": null}}`:                     "prefix is null",
 		`{"read": {"index": "i", "Prefix": null, "count": true}}`:      "prefix is null",
@@ -38,6 +37,7 @@ func TestAnOmissionNeitherAcceptsNorSelectsAll(t *testing.T) {
 		`{"values": {"a": 1}, "read": {}}`:  "",
 		`{"read": {"index": "i", "after": null}}`:                   "",
 		`{"read": {"index": "i", "prefix": []}}`:                    "",
+		`{"read": {"names": null, "reverse": true}}`:                "",
 		`{"read": {"names": ["a"], "prefix": null}}`:                "",
 		`{"read": {"names": null, "prefix": "", "limit": 5}}`:       "",
 		`{"read": {"prefix": "f/", "after": null, "before": null}}`: "",

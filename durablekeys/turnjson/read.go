@@ -99,7 +99,7 @@ func parseValuesRead(o object, read, text []byte) (*durablekeys.Query, error) {
 		return nil, errors.New("read cannot combine names with prefix, after, before, reverse or limit")
 	}
 
-	if name := firstNull(read, "prefix", "names", "index"); name != "" && isRange && o["prefix"] == nil {
+	if name := firstNull(read, "prefix", "index"); name != "" && isRange && o["prefix"] == nil {
 		return nil, fmt.Errorf(`in read, %s is null, which would select from all of the key's values; if you mean that, set prefix to ""`, name)
 	}
 
