@@ -46,8 +46,6 @@ type DurableChange struct {
 	Alarm time.Time `json:"alarm,omitzero"`
 	// Index has all index entries of replace, which removes the key's others. Their key is ignored.
 	Index []IndexEntry `json:"index,omitempty"`
-	// AfterErasure lets stage and replace write a key that the cluster has erased. It must be the ID of the key's last erasure.
-	AfterErasure uint64 `json:"afterErasure,omitempty"`
 	// To selects the messages to one receiver.
 	To string `json:"to,omitempty"`
 	// ToBase64 is the base64-encoded receiver, if it is not text. It takes the place of to.

@@ -81,8 +81,6 @@ type Repair struct {
 	Alarm time.Time
 	// Index has all index entries of a replacement. Their Key is ignored.
 	Index []IndexEntry
-	// AfterErasure is the ID of the key's last erasure, or 0. A replacement with another is refused. It does not reach the store.
-	AfterErasure uint64
 	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task or a listener.
 	To, Message string
 	// ToGroup is that receiver's group; "" for the key's own.

@@ -154,7 +154,7 @@ func TestDurableEraseNeedsDataOrAnEarlierErasure(t *testing.T) {
 }
 
 func TestDurableRestoreLeavesErasedKeysOut(t *testing.T) {
-	const first, afterPrompt, afterWrites = 1, 2, 4
+	const first, afterPrompt, afterWrites = 1, 2, 3
 	for name, c := range map[string]struct {
 		erasedBefore  int64 // the query
 		args          string

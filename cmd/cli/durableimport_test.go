@@ -20,12 +20,11 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
-// recordErasure records that a key of the bank was erased, and returns the erasure's ID.
-func recordErasure(c *httpapitest.Cluster, key string) uint64 {
+// recordErasure records that a key of the bank was erased.
+func recordErasure(c *httpapitest.Cluster, key string) {
 	data, _ := c.State().DurableData("bank")
 	c.Must(fsm.InitErasures{Secret: "secret"})
 	c.Must(fsm.RecordErasures{Group: "bank", Keyspace: data.ID, Hashes: []string{c.State().ErasureHash("bank", key)}})
-	return c.State().LastErasure("bank", key)
 }
 
 // importing returns the command that imports some lines into the bank.
@@ -52,22 +51,36 @@ func TestAnImportLeavesErasedKeysOut(t *testing.T) {
 		"and then erased again": {"erase export erase", "--overwrite", exit.Conflict, leftOut, "replace k"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newErasureWorld(t, fsm.LevelDefaults, func(*erasureWorld, int64, *http.Request) {})
+			w := newErasureWorld(t, fsm.LevelLoad, func(*erasureWorld, int64, *http.Request) {})
 			var line string
-			var erasure uint64
 			for step := range strings.FieldsSeq(c.history) {
 				if step == "erase" {
-					erasure = recordErasure(w.Cluster, "alice")
+					recordErasure(w.Cluster, "alice")
 				} else {
 					line = strings.Split(w.expect("durable export bank", exit.OK, "alice", ""), "\n")[1]
 				}
 			}
 
 			w.expect(importing(t, line, `{"key":"k","alarm":"`+inAYear()+`"}`)+c.flags, c.code, c.text, c.changes)
-			if c.code == exit.OK && w.repairer.Repairs()[0].AfterErasure != erasure {
-				t.Errorf("the change does not name the erasure %d, so a cluster would refuse it", erasure)
-			}
 		})
+	}
+}
+
+func TestAnImportReportsAnErasureDuringItsWrites(t *testing.T) {
+	const afterWrites = 2
+	w := newErasureWorld(t, fsm.LevelLoad, func(w *erasureWorld, number int64, _ *http.Request) {
+		if number == afterWrites {
+			recordErasure(w.Cluster, "k")
+		}
+	})
+	w.expect(importing(t, `{"key":"k","alarm":"`+inAYear()+`"}`)+"--overwrite", exit.Conflict, `may be back: ["k"]`, "replace k")
+}
+
+func TestAnExportAtLevel17HasNoNewField(t *testing.T) {
+	w := newErasureWorld(t, fsm.LevelDefaults, func(*erasureWorld, int64, *http.Request) {})
+	recordErasure(w.Cluster, "alice")
+	if file := w.expect("durable export bank", exit.OK, "alice", ""); strings.Contains(file, "afterErasure") {
+		t.Errorf("release 0.9.0 cannot import this export:\n%s", file)
 	}
 }
 
@@ -126,14 +139,14 @@ func TestSetAsideLeavesErasedKeysOut(t *testing.T) {
 	saved := &client.SetAsideVersion{Values: []client.DurableValue{{Name: "balance", JSON: "60"}}}
 	keys := []client.SetAsideKey{{Key: "anna", State: client.KeyChanged, Saved: saved, Live: &client.SetAsideVersion{Revision: 7}}}
 	cluster, repairs := withBank(), &durablekeystest.Repairer{}
-	erasure := recordErasure(cluster, "anna")
+	recordErasure(cluster, "anna")
 	run := commandsAgainst(t, httpapi.Config{Keys: httpapitest.Keys{}, Repairs: repairs, SetAside: oneCopy{keys: keys}, Cluster: cluster, Status: cluster.Status})
 
 	const command = "set-aside restore bank-data --overwrite --ignore-lost-messages"
 	if code, output := run(command, nil); code != exit.Conflict || len(repairs.Repairs()) > 0 || !strings.Contains(output, "write back with --include-erased") {
 		t.Fatalf("exit code %d, the changes %v, and the output:\n%s", code, repairs.Repairs(), output)
 	}
-	if code, output := run(command+" --include-erased", nil); code != exit.OK || repairs.Repairs()[0].AfterErasure != erasure {
+	if code, output := run(command+" --include-erased", nil); code != exit.OK || len(repairs.Repairs()) != 1 {
 		t.Errorf("exit code %d, the changes %v, and the output:\n%s", code, repairs.Repairs(), output)
 	}
 }

@@ -52,13 +52,7 @@ func (r Repairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs []dura
 	results := make([]durablekeys.Repaired, len(repairs))
 	cleanups := make([]cleanup, len(repairs))
 	isErased := make([]bool, len(repairs))
-	refusals := b.refuseErased(ctx, repairs)
 	inParallel(len(repairs), func(n int) {
-		if refusals[n] != nil {
-			results[n].Err = refusals[n]
-			return
-		}
-
 		p, err := b.commit(ctx, &repairs[n])
 		isErased[n] = repairs[n].Action == durablekeys.Erase && err == nil
 		err = b.stopDiscarded(ctx, &repairs[n], err)
@@ -78,12 +72,6 @@ func (r Repairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs []dura
 		if err != nil && results[n].Err == nil {
 			results[n].Err = fsm.Errorf(fsm.UnknownOutcome, "", "", "the key was changed, but its owner's cache or its old values may still be there: %v", err).
 				WithHint("the cluster finishes that by itself")
-		}
-	}
-
-	for n, err := range b.refuseErased(ctx, repairs) {
-		if err != nil && results[n].Err == nil {
-			results[n].Err = errAfterReplacement(err)
 		}
 	}
 	return results

@@ -54,11 +54,10 @@ type dryRun struct {
 }
 
 func (d *dryRun) add(ctx context.Context, w *durablekeys.Whole) error {
-	if !d.importer.IncludesErased {
-		admitted, err := d.importer.admit(ctx, []replacement{{Whole: *w}})
-		if err != nil || len(admitted) == 0 {
-			return err
-		}
+	_, erased, err := d.importer.splitErased(ctx, []replacement{{Whole: *w}})
+	d.importer.Erased = append(d.importer.Erased, erased...)
+	if err != nil || len(erased) > 0 {
+		return err
 	}
 
 	diff, err := compare(ctx, d.importer, w)

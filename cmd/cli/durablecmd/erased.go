@@ -13,7 +13,7 @@ import (
 // erasedKeys is what the cluster's record of erasures has about some keys.
 type erasedKeys struct {
 	has map[string]bool
-	// ids has the ID of each key's last erasure. It is 0 if the node has release 0.9.0, which neither knows nor asks for one.
+	// ids has the ID of each key's last erasure. It is 0 if the node has release 0.9.0.
 	ids map[string]uint64
 	// isComplete is false if the cluster has forgotten erasures of the period.
 	isComplete bool

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -79,19 +80,27 @@ const (
 	indexEntryOverhead = len(`{"index":"","key":"","at":"","json":""},`)
 )
 
-// Flush writes the pending keys, and returns the first error.
+// Flush writes the pending keys. It asks for erasures before and afterwards, because a write may overtake one.
 func (m *Importer) Flush(ctx context.Context) error {
-	admitted, err := m.admit(ctx, m.pending)
+	admitted, erased, err := m.splitErased(ctx, m.pending)
 	m.pending, m.bytes = nil, 0
 	if err != nil {
 		return err
 	}
+	m.Erased = append(m.Erased, erased...)
 
+	writeErr := m.write(ctx, admitted)
+	_, erased, err = m.splitErased(ctx, admitted)
+	return errors.Join(writeErr, errErasedMeanwhile(erased, err))
+}
+
+// write replaces keys, and returns the first error.
+func (m *Importer) write(ctx context.Context, list []replacement) (err error) {
 	singles, singlesCtx := errgroup.WithContext(ctx)
 	singles.SetLimit(singleWriters)
 	var keys []string
 	var batch []client.DurableChange
-	for _, r := range admitted {
+	for _, r := range list {
 		switch parts := partsOf(r); {
 		case slices.ContainsFunc(m.keptIndexes, r.keeps):
 			singles.Go(func() error { return m.merge(singlesCtx, r) })
@@ -112,26 +121,29 @@ func (m *Importer) Flush(ctx context.Context) error {
 	return err
 }
 
-// admit returns the keys that may be written, each with the ID of its last erasure, which the cluster asks for.
-func (m *Importer) admit(ctx context.Context, list []replacement) (admitted []replacement, _ error) {
+// splitErased separates the replacements that may be written from the keys that they would bring back after an erasure.
+func (m *Importer) splitErased(ctx context.Context, list []replacement) (admitted []replacement, erased []string, _ error) {
+	if m.IncludesErased {
+		return list, nil, nil
+	}
+
 	var keys []string
 	for _, r := range list {
 		keys = append(keys, r.Key)
 	}
-	erased, err := findErased(ctx, m.Client, m.Group, keys, time.Time{}, 0)
+	found, err := findErased(ctx, m.Client, m.Group, keys, time.Time{}, 0)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	for _, r := range list {
-		if erased.wouldReturn(&r.Whole) && !m.IncludesErased {
-			m.Erased = append(m.Erased, r.Key)
-			continue
+		if found.wouldReturn(&r.Whole) {
+			erased = append(erased, r.Key)
+		} else {
+			admitted = append(admitted, r)
 		}
-		r.AfterErasure = erased.ids[r.Key]
-		admitted = append(admitted, r)
 	}
-	return admitted, nil
+	return admitted, erased, nil
 }
 
 // keeps reports whether a line leaves its key's entries in an index alone. Entries end with their key's last value.
@@ -179,28 +191,25 @@ func (m *Importer) count(key string, problem *client.Problem) error {
 	return nil
 }
 
-// upload sends the parts of a key in order. It begins again if the earlier ones are gone. If conflicts persist, it returns the
-// first, because only that one says whether the key was written during an erasure.
-func (m *Importer) upload(ctx context.Context, parts []client.DurableChange) (conflict *client.Problem) {
+// upload sends the parts of a key in order. It begins again if the earlier ones are gone.
+func (m *Importer) upload(ctx context.Context, parts []client.DurableChange) (problem *client.Problem) {
 	for range maxUploads {
-		var problem *client.Problem
 		for _, part := range parts {
 			if problem = m.Client.ChangeDurableKeys(ctx, m.Group, part)[0].Problem; problem != nil {
 				break
 			}
 		}
 		if problem == nil || problem.Code != fsm.Conflict {
-			return problem
+			break
 		}
-		conflict = cmp.Or(conflict, problem)
 	}
-	return conflict
+	return problem
 }
 
 // partsOf returns the changes that replace a key.
 func partsOf(w replacement) (parts []client.DurableChange) {
 	change := changeOf(w.Key, durablekeys.Stage)
-	change.ID, change.IfRevision, change.AfterErasure = rand.Text(), w.ifRevision, w.AfterErasure
+	change.ID, change.IfRevision = rand.Text(), w.ifRevision
 
 	start, bytes := 0, 0
 	for n, v := range w.Values {

@@ -85,13 +85,17 @@ func (r *restore) skipErased(ctx context.Context, check *erasureCheck) error {
 
 // checkNoneErased follows the writes, which may have overtaken an erasure.
 func (e *erasureCheck) checkNoneErased(ctx context.Context) error {
-	erased, err := e.takeErased(ctx)
+	return errErasedMeanwhile(e.takeErased(ctx))
+}
+
+// errErasedMeanwhile returns the outcome of a check for erased keys that has followed their writes.
+func errErasedMeanwhile(erased []string, err error) error {
 	switch {
 	case err != nil:
-		return fsm.Errorf(fsm.UnknownOutcome, "", "", "cannot check whether a key was erased during the restore: %v", err).
+		return fsm.Errorf(fsm.UnknownOutcome, "", "", "cannot check whether a key was erased during the writes: %v", err).
 			WithHint("if one was, erase it again")
 	case len(erased) > 0:
-		return fsm.Errorf(fsm.Conflict, "", "", "keys that were erased during the restore may be back: %.100q", erased).WithHint("erase them again")
+		return fsm.Errorf(fsm.Conflict, "", "", "keys that were erased during the writes may be back: %.100q", erased).WithHint("erase them again")
 	}
 	return nil
 }

@@ -83,7 +83,11 @@ func (l *durableLines) add(w *durablekeys.Whole) error {
 		return nil
 	}
 
-	item := client.DurableState{DurableKey: viewWholeKey(w), Values: []client.DurableValue{}, AfterErasure: l.before.LastErasure(l.group, w.Key)}
+	item := client.DurableState{DurableKey: viewWholeKey(w), Values: []client.DurableValue{}}
+	if l.before.Level() >= fsm.LevelLoad { // until then, the cluster may return to 0.9.0, whose import refuses the field
+		item.AfterErasure = l.before.LastErasure(l.group, w.Key)
+	}
+
 	l.bytes += len(w.Key)
 	for n, v := range w.Values {
 		item.Values = append(item.Values, client.DurableValue{Name: v.Name, JSON: string(v.JSON)})

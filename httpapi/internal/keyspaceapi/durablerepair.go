@@ -140,7 +140,7 @@ func repairsOf(items []client.DurableChange, request string) ([]durablekeys.Repa
 
 		repairs[n] = durablekeys.Repair{
 			Key: key, Action: durablekeys.Action(item.Action), ID: cmp.Or(item.ID, hex.EncodeToString(sum[:16])), IfRevision: item.IfRevision,
-			Values: valuesOf(item.Values), Index: indexEntriesOf(item.Index), Part: item.Part, Alarm: item.Alarm, AfterErasure: item.AfterErasure,
+			Values: valuesOf(item.Values), Index: indexEntriesOf(item.Index), Part: item.Part, Alarm: item.Alarm,
 			ToGroup: item.ToGroup, To: to, Message: item.Message,
 		}
 	}
