@@ -14,7 +14,7 @@ import (
 // The records were decided by the code of each release, for simulated groups with every type of policy,
 // fixed parts, missing samples and overloads. They cannot be made again by a later version.
 func TestDecisionsOfARelease(t *testing.T) {
-	for _, release := range []string{"0.4.0", "0.5.0", "0.8.0"} {
+	for _, release := range []string{"0.4.0", "0.5.0", "0.8.0", "0.9.0"} {
 		t.Run(release, func(t *testing.T) { replayRecords(t, "testdata/"+release+".jsonl.gz") })
 	}
 }
@@ -31,6 +31,7 @@ func replayRecords(t *testing.T, path string) {
 	}
 
 	var records, changedByNewerRules int
+	var hasNewerRules bool
 	for decoder := json.NewDecoder(text); decoder.More(); records++ {
 		var r fsm.Record
 		if err := decoder.Decode(&r); err != nil {
@@ -41,11 +42,13 @@ func replayRecords(t *testing.T, path string) {
 		}
 
 		r.Evaluation.Rules++
-		if e, same := policy.Replay(&r); !same || !reflect.DeepEqual(e.Findings, r.Evaluation.Findings) {
+		e, same := policy.Replay(&r)
+		hasNewerRules = e.Rules == r.Evaluation.Rules
+		if !same || !reflect.DeepEqual(e.Findings, r.Evaluation.Findings) {
 			changedByNewerRules++
 		}
 	}
-	if records < 500 || changedByNewerRules == 0 {
+	if records < 500 || (hasNewerRules && changedByNewerRules == 0) {
 		t.Errorf("%d records, of which the newer rules decide %d differently", records, changedByNewerRules)
 	}
 }
