@@ -297,6 +297,24 @@ func TestAProtectionThatOvertakesAWriteStays(t *testing.T) {
 	}
 }
 
+func TestAnOldClientConfirmsNoPlan(t *testing.T) {
+	a := newWithDurableCart(t)
+	a.mustWrite("PUT", shopGroup, shopWith(`{"hosts":["a.example.com"],"basicAuthSecret":"users"}`))
+	file, old := files("group shop "+shopWith(`{"hosts":["a.example.com"]}`)), atLevel(fsm.OldestLevel-1)
+	reviewed, before := a.reviewed(file), a.cluster.State().Revision()
+
+	problem(t, a.do("POST", "/v1/apply", reviewed, old), 409, fsm.NotOffered)
+	problem(t, a.do("POST", "/v1/apply", file, old), 409, fsm.Conflict)
+	for _, bad := range []string{"", "0", "new", "10, 11"} {
+		problem(t, a.do("POST", "/v1/apply", reviewed, atLevel(bad)), 422, fsm.Invalid)
+	}
+	if a.cluster.State().Revision() != before {
+		t.Error("a refused apply has changed the state")
+	}
+
+	a.mustWrite("POST", "/v1/apply", reviewed, atLevel(fsm.OldestLevel))
+}
+
 // unguardedFields has the reason why omitting a field above level 16 neither loses data nor opens access.
 var unguardedFields = map[string]string{
 	"group template.container.temporaryPaths": "omitting it keeps more data",

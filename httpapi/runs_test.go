@@ -81,3 +81,21 @@ func TestOnlyItsCreatorReadsARunUnmasked(t *testing.T) {
 		})
 	}
 }
+
+// An old client cannot ask for the exact output, and would save a masked dump.
+func TestAnOldClientGetsNoMaskedOutputOfItsRun(t *testing.T) {
+	const deployer, operator = "Authorization: Bearer " + deployerToken, "Authorization: Bearer " + operatorToken
+	a := newAPI(t, func(c *httpapi.Config) { c.Logs, c.TokenFile = maskReporter{}, tokenFile(t, goodTokens) })
+	old, previous := atLevel(fsm.OldestLevel-1), atLevel(fsm.OldestLevel)
+
+	problem(t, a.do("POST", "/v1/groups/web/runs", runBody, deployer, old), http.StatusConflict, fsm.NotOffered)
+	want[fsm.Run](t, a.do("POST", "/v1/groups/web/runs", runBody, deployer, previous), http.StatusAccepted)
+	a.cluster.Must(fsm.PlaceRun{Group: "web", Run: 1, Term: 1, ID: "R", Node: "n1"})
+
+	problem(t, a.do("GET", "/v1/instances/R/logs", "", deployer, old), http.StatusConflict, fsm.NotOffered)
+	for _, headers := range [][]string{{deployer, previous}, {operator, old}} {
+		if w := a.do("GET", "/v1/instances/R/logs", "", headers...); w.Body.String() != "false" {
+			t.Errorf("%v: status %d, %s", headers, w.Code, w.Body)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cmd/cli"
 	"github.com/pacelinehq/paceline/cmd/cli/exit"
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,7 +22,17 @@ import (
 // deployer returns a function that runs `paceline deploy -d` against a cluster. It returns the exit code and
 // the writes that were sent.
 func deployer(t *testing.T, cluster *httpapitest.Cluster) func(args string) (int, string) {
-	api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
+	return deployerAt(t, cluster, fsm.NewestLevel)
+}
+
+// deployerAt is deployer for a node whose status reports a feature level.
+func deployerAt(t *testing.T, cluster *httpapitest.Cluster, level int) func(args string) (int, string) {
+	status := func() client.ClusterStatus {
+		st := cluster.Status()
+		st.FeatureLevel = level
+		return st
+	}
+	api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: status, Open: httpapitest.Open})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,5 +120,23 @@ func TestAFolderKeepsVariables(t *testing.T) {
 
 	if g, _ := cluster.State().Groups.Get("shop"); g == nil || g.Version != 2 {
 		t.Errorf("the group is %+v, want version 2", g)
+	}
+}
+
+func TestAFolderIsNotDeployedToAnOldCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const settings = "kind: template\nname: shop\ncommand: '@sample'\n---\nkind: group\nname: shop\ntemplate: shop\nminSize: 1\nmaxSize: 1\n"
+	if err := os.WriteFile("paceline.yaml", []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for level, want := range map[int]int{fsm.OldestLevel - 1: exit.Conflict, fsm.OldestLevel: exit.OK} {
+		cluster := httpapitest.New("n1")
+		cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
+
+		code, _ := deployerAt(t, cluster, level)("")
+		if isDeployed := cluster.State().Groups.Has("shop"); code != want || isDeployed != (want == exit.OK) {
+			t.Errorf("level %d: exit code %d, want %d; deployed: %t", level, code, want, isDeployed)
+		}
 	}
 }

@@ -158,7 +158,23 @@ func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.Apply
 	if err != nil {
 		return nil, err
 	}
+	if f.isFolder {
+		if err := refuseOldCluster(ctx, c); err != nil {
+			return nil, err
+		}
+	}
 	return plan, f.fleet.checkBlanks(plan)
+}
+
+// refuseOldCluster returns an error below [fsm.OldestLevel], where a plan may not list what its groups lose.
+// It must follow the plan, which has waited for a new cluster to reach that level.
+func refuseOldCluster(ctx context.Context, c *client.Client) error {
+	status, err := c.Cluster(ctx, command.Strong)
+	if err != nil || status.FeatureLevel == 0 || status.FeatureLevel >= fsm.OldestLevel {
+		return err
+	}
+	return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but this CLI deploys a folder only from level %d", status.FeatureLevel, fsm.OldestLevel).
+		WithHint("upgrade the cluster to %s or later, or use the CLI of its release", fsm.OldestRelease)
 }
 
 // redacted passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.

@@ -21,3 +21,14 @@ func clientLevel(h http.Header) (int, error) {
 	}
 	return level, nil
 }
+
+// RefuseOldClient returns an error if the client announces a level below [fsm.OldestLevel]. It guards the requests that
+// are safe only if the client does its part, such as asking its user. A client that announces no level passes.
+func (c *Call) RefuseOldClient(action string) error {
+	level, err := clientLevel(c.gin.Request.Header)
+	if err != nil || level == 0 || level >= fsm.OldestLevel {
+		return err
+	}
+	return fsm.Errorf(fsm.NotOffered, "", "", "this client is too old to %s safely", action).
+		WithHint("upgrade it to release %s or later", fsm.OldestRelease)
+}

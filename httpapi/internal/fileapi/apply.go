@@ -71,6 +71,11 @@ func (h *Handlers) applyDescriptions(c *api.Call) error {
 	if err != nil {
 		return err
 	}
+	if asked.Request.Plan != "" { // the hash confirms every dangerous change
+		if err := c.RefuseOldClient("confirm a plan"); err != nil {
+			return err
+		}
+	}
 
 	for range limits.ReplaceAttempts {
 		b := asked

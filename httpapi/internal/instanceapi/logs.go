@@ -63,6 +63,9 @@ func isUnmasked(c *api.Call, r *fsm.Run) (bool, error) {
 		return false, fsm.Errorf(fsm.Forbidden, "instance", c.Param("instance"), "shows unmasked output only to the token that has started it as a one-off run").
 			WithHint("omit the header %s", client.HeaderUnmasked)
 	}
+	if isAllowed && !asks {
+		return false, c.RefuseOldClient("read a run's output")
+	}
 	return asks, nil
 }
 

@@ -150,6 +150,9 @@ func headerParams(r *api.Route) []*huma.Param {
 	if r.Revalidates() {
 		list = add(list, "If-None-Match", "Respond with 304 if the resource still has this ETag.")
 	}
+	if r.ID == "apply" || r.ID == "start-run" {
+		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. Below the previous release's, it can neither confirm a plan nor start a run.")
+	}
 	if r.ID == "list-events" || r.Service {
 		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows. From 13 on, stream.stale is an event, and not a comment.")
 	}

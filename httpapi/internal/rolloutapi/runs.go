@@ -56,6 +56,10 @@ func listRuns(c *api.Call) error {
 }
 
 func startRun(c *api.Call) error {
+	if err := c.RefuseOldClient("start a run"); err != nil { // it could not read the output afterwards
+		return err
+	}
+
 	var req client.RunRequest
 	if err := c.Body(&req, nil); err != nil {
 		return err
