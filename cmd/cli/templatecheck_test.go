@@ -19,6 +19,7 @@ func TestATemplateShowsThatItsCheckAcceptsRedirects(t *testing.T) {
 	} {
 		w := newKindWorld(t, "01PRODUCTION", k.level)
 		w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, HealthCheck: &fsm.HealthCheck{Type: k.check}}})
+		w.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 
 		var out string
 		if found := conforms(func() { out = w.paceline(0, "template", "get", "web", "-o", "wide") }); found != "" {

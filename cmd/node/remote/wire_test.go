@@ -206,7 +206,7 @@ func TestWireFormat(t *testing.T) {
 		`own-port 7700 -> "its API"`,
 		`ports [7700] -> {"7700":{"own":"its API","problem":"in use","host":"192.0.2.2"}}`,
 		`redis-address  -> 192.0.2.2:7706`,
-		`samples {"within":1000000000,"packed":true} -> ` + string(scaling.PackSamples([]scaling.MetricSample{{Node: "n2", Group: "web", Metric: "cpu", Value: 1, At: noon}})),
+		`samples {"within":1000000000} -> ` + string(scaling.PackSamples([]scaling.MetricSample{{Node: "n2", Group: "web", Metric: "cpu", Value: 1, At: noon}})),
 		`doubts  -> {"web-1":"n3"}`,
 		`readings  -> {"web":null}`,
 		`tallies  -> {"web":null}`,
