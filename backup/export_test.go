@@ -60,3 +60,6 @@ func JudgeData(b *archive.Contents, mounts []fsm.VolumeMount, emptyDumps []strin
 	c.judgeData(&result)
 	return result
 }
+
+// KeepReceipts converts the old receipts in a page.
+var KeepReceipts = keepReceipts

@@ -26,8 +26,6 @@ type shard struct {
 	written  []string // by the last request
 	result   entries.Result
 	isFull   bool
-
-	keepsReceipts bool
 }
 
 func newShard(t *testing.T) *shard {
@@ -83,8 +81,6 @@ func (s *shard) Delete(name string) {
 func (s *shard) ClockOffset() clockoffset.Offset { return s.offset }
 
 func (s *shard) ReceiptLimit() int { return 0 }
-
-func (s *shard) KeepsReceipts() bool { return s.keepsReceipts }
 
 func (s *shard) IsFull() bool { return s.isFull }
 

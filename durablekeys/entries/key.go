@@ -27,8 +27,6 @@ type Shard interface {
 	ClockOffset() clockoffset.Offset
 	// ReceiptLimit is how many bytes the receipts of one key's Idempotency-Keys may take now. It is 0 while no key of the shard can have that many.
 	ReceiptLimit() int
-	// KeepsReceipts reports whether the receipts of Idempotency-Keys age by a [ReceiptClock].
-	KeepsReceipts() bool
 	// IsFull reports whether the store refuses writes that are no upkeep.
 	IsFull() bool
 }

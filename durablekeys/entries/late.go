@@ -68,7 +68,7 @@ func (k *key) storeResponse(name string, response []byte) bool {
 
 	if milliseconds, err := strconv.ParseInt(keep, 10, 64); err == nil {
 		r.Keep = time.Duration(milliseconds) * time.Millisecond
-		stored.expires -= dueOf(stored.expires) // a kept receipt stays one
+		stored.expires = 0 // Keep counts from now
 	}
 	stored.response = string(response)
 	k.storeReceipt(r, stored)

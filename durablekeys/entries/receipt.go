@@ -144,9 +144,8 @@ func (r *Receipt) consume(k *key, response []byte) error {
 
 // storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.
 func (k *key) storeReceipt(r *Receipt, stored storedReceipt) {
-	wasKept := stored.expires >= replica.KeptFrom
 	stored.expires = max(dueOf(stored.expires), k.now.Add(r.Keep+ClockMargin).UnixMilli())
-	if wasKept || (r.IsClients() && k.shard.KeepsReceipts()) {
+	if r.IsClients() {
 		stored.expires += replica.KeptFrom
 	}
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/durablekeys"
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -108,32 +107,11 @@ func TestAReceiptClockBelongsToASlotAndToNoKey(t *testing.T) {
 	}
 }
 
-func TestALeaderThatIsBehindTheLevelLeavesAReceiptKept(t *testing.T) {
-	s := newShard(t)
-	request := func() entries.Turn {
-		return entries.Turn{Key: "a", StartBy: s.now, Cause: &entries.Receipt{Name: "c1", Request: "1", Keep: clockKeep}}
-	}
-	s.keepsReceipts = true
-	if _, err := s.take(request(), entries.Effects{Defers: true}, entries.Deferral); err != nil {
-		t.Fatal(err)
-	}
-
-	s.keepsReceipts = false
-	s.mustTake(entries.Turn{Key: "a", StartBy: s.now, Cause: &entries.Receipt{Name: "p", Number: 1}},
-		entries.Effects{Respond: []durablekeys.LateResponse{{To: "1", Response: []byte("first")}}})
-	for range 2 { // each repeat extends the receipt
-		s.wait(72 * time.Hour)
-		if got, err := s.take(request(), entries.Effects{}, "second"); got != "first" || err != nil {
-			t.Fatalf("the repeat has got %q, %v", got, err)
-		}
-	}
-}
-
 func TestOnlyTheOldReceiptOfAnIdempotencyKeyIsConverted(t *testing.T) {
 	s := newShard(t)
-	s.mustTake(entries.Turn{Key: "a", StartBy: s.now, Cause: &entries.Receipt{Name: "c1", Keep: clockKeep}}, entries.Effects{})
-	old, _ := s.Get("r{a}c1")
-	due := s.expiries["r{a}c1"]
+	s.mustTake(entries.Turn{Key: "a", StartBy: s.now, Cause: &entries.Receipt{Name: "p1", Keep: clockKeep}}, entries.Effects{})
+	old, _ := s.Get("r{a}p1") // an Idempotency-Key's receipt had this form below feature level 17
+	due := s.expiries["r{a}p1"]
 
 	kept, expires := entries.KeepReceipt("r{a}c1", old, due)
 	if kept == old || expires != replica.KeptFrom+due {

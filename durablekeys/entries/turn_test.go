@@ -11,13 +11,14 @@ import (
 	"github.com/pacelinehq/paceline/durablekeys/entries"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // wait lets time pass, and removes what has expired.
 func (s *shard) wait(d time.Duration) {
 	s.now = s.now.Add(d)
 	for name, expires := range s.expiries {
-		if expires <= s.now.UnixMilli() {
+		if expires%replica.KeptFrom <= s.now.UnixMilli() { // the shard is always served
 			s.entries[name] = nil
 			delete(s.expiries, name)
 		}

@@ -51,7 +51,6 @@ func (emptyShard) Put(_, _ string)                                              
 func (emptyShard) PutUntil(_, _ string, _ int64)                                    {}
 func (emptyShard) Delete(string)                                                    {}
 func (emptyShard) ClockOffset() (none clockoffset.Offset)                           { return none }
-func (emptyShard) KeepsReceipts() bool                                              { return true }
 func (emptyShard) ReceiptLimit() int                                                { return 0 }
 func (emptyShard) IsFull() bool                                                     { return false }
 func (emptyShard) Lead() turns.Lead                                                 { return turns.Lead{} }

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/durablekeys/entries"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/clockoffset"
 	"github.com/pacelinehq/paceline/sharding/logged"
 )
@@ -19,8 +18,6 @@ type durableTx struct {
 }
 
 func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.engine.cluster.State()) }
-
-func (t durableTx) KeepsReceipts() bool { return t.engine.cluster.State().Level() >= fsm.LevelDefaults }
 
 func (t durableTx) Get(name string) (string, bool) {
 	i, exists := t.tx.find(name)

@@ -170,8 +170,6 @@ func (turnShard) IsFull() bool { return false }
 
 func (turnShard) ReceiptLimit() int { return 0 }
 
-func (turnShard) KeepsReceipts() bool { return true }
-
 func (s turnShard) Compare(name string, value []byte) (int, bool, bool) {
 	return plainshard.Compare(s, name, value)
 }

@@ -114,9 +114,6 @@ func (*shard) ClockOffset() (none clockoffset.Offset) { return none }
 // ReceiptLimit implements [entries.Shard].
 func (*shard) ReceiptLimit() int { return 0 }
 
-// KeepsReceipts implements [entries.Shard].
-func (*shard) KeepsReceipts() bool { return false }
-
 // IsFull implements [entries.Shard].
 func (*shard) IsFull() bool { return false }
 

@@ -44,8 +44,6 @@ func (s *shard) ClockOffset() clockoffset.Offset { return clockoffset.Offset{} }
 
 func (s *shard) ReceiptLimit() int { return 0 }
 
-func (s *shard) KeepsReceipts() bool { return true }
-
 func (s *shard) IsFull() bool { return false }
 
 func (s *shard) PutUntil(name, text string, _ int64) { s.Put(name, text) }
