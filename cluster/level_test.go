@@ -57,7 +57,8 @@ func TestRefusalNamesTheHolder(t *testing.T) {
 	f.start(f.nodes...)
 	f.settled()
 
-	_, err := f.nodes[0].Propose(within(t), fsm.InitErasures{})
+	newer := fsm.RecordConditions{Node: "n2", Conditions: []fsm.NodeCondition{{Type: fsm.ConditionPeerPortBlocked}}}
+	_, err := f.nodes[0].Propose(within(t), newer)
 	refusal, isRefused := errors.AsType[*fsm.Error](err)
 	if !isRefused || !strings.Contains(refusal.Hint, "restart n1 without --hold-feature-level") {
 		t.Errorf("got %#v", err)

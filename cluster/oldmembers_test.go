@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -218,7 +219,7 @@ func TestNodeBelowTheLevelDoesNoWork(t *testing.T) {
 		n2.OnLevel(func() { t.Error("a canceled start ran") })()
 
 		f.restAtLevel(oldLevel, n2, n3)
-		const why = "does not serve yet: its state is at feature level 15"
+		why := fmt.Sprint("does not serve yet: its state is at feature level ", oldLevel)
 		for what, got := range map[string]string{
 			"status":  n2.Status().Problem,
 			"wait":    textOf(n2.AwaitLevel(within(t))),

@@ -24,7 +24,7 @@ func (n *Node) newDurableKeys() error {
 	n.keys = keyservice.New(keyservice.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, History: n.pastTurns, Queue: queue, Log: n.log,
 		Keys: n.store.DurableKeys(), Turns: n.store.Turns(), Repairs: n.store.Repairs(), Eraser: n.store.Eraser(), Indexes: n.store,
-		MemoryBytes: n.trafficMemory(),
+		MemoryBytes: trafficMemory(&n.cfg, &n.env),
 	})
 	return nil
 }

@@ -48,7 +48,7 @@ func (n *Node) newProxy() error {
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: freeBytesOf(n.cfg.DataDir)},
 		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors, Secrets: n.cluster, Nodes: n.remote.sessions,
 	}
-	cfg.MemoryBytes = n.trafficMemory()
+	cfg.MemoryBytes = trafficMemory(&n.cfg, &n.env)
 	if n.keys != nil {
 		cfg.Keys, cfg.KeysPort = n.openKeysPort(), n.cfg.KeysPort
 		cfg.Turns, cfg.Listeners = n.keys.Turns(), n.keys.Listeners()
@@ -209,9 +209,9 @@ func (n *Node) Traffic() string {
 }
 
 // trafficMemory returns the memory for the requests in the proxy, which also bounds those that wait for a durable key; 0 if unknown.
-func (n *Node) trafficMemory() int64 {
-	if !n.env.isOnMachine() {
+func trafficMemory(cfg *config.Config, env *Environment) int64 {
+	if !env.isOnMachine() {
 		return 0
 	}
-	return memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
+	return memlimit.Detect().TrafficLimit(cfg.StoreMemoryMiB << 20)
 }
