@@ -108,8 +108,16 @@ func (p *peers) BrokenLinks() []peer.BrokenLink { return p.port.BrokenLinks() }
 // BlockedNodes returns the nodes of [Cluster.BrokenLinks] that [Cluster.Call] cannot reach at all. It sends nothing.
 func (p *peers) BlockedNodes() []string { return p.port.BlockedNodes() }
 
-// UndialledWithin returns the nodes to which this one has lately failed to connect for writes or strong reads. It sends nothing.
-func (p *peers) UndialledWithin(d time.Duration) []string { return p.port.UndialledWithin(d) }
+// UnregisteredNodes returns the nodes that run a newer process than the state has registered. It sends nothing.
+func (p *peers) UnregisteredNodes() (names []string) {
+	for name, node := range p.replica.State().Nodes.All() {
+		row, _ := p.dir.get(name)
+		if row.Inc > node.Incarnation && row.status(name == p.cfg.Name, p.cfg.Timing.PeerTimeout) == StatusAlive {
+			names = append(names, name)
+		}
+	}
+	return names
+}
 
 // HeardWithin reports whether anything has come from a node lately, even a response that was too late for its call.
 // A node always hears itself.

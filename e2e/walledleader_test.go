@@ -22,10 +22,11 @@ func (w *network) wall(to *node, from ...*node) {
 	}
 }
 
-// advisesNoRestart is the check that a node does not advise its own restart. Another node may lack its report for a moment.
+// advisesNoRestart is the check that no finding about a node advises restarting it.
 func advisesNoRestart(st *client.Status) error {
 	for _, p := range slices.Concat(st.Problems, st.Warnings) {
-		if p.Kind == client.ProblemNode && p.Name == st.Node && strings.Contains(p.Hint, "restart") {
+		isAboutNode := p.Kind == client.ProblemNode || p.Kind == client.ProblemState
+		if isAboutNode && strings.Contains(p.Hint, "restart it") {
 			return fmt.Errorf("%s advises a restart: %+v", st.Node, p)
 		}
 	}
@@ -83,4 +84,26 @@ func TestWalledLeaderGivesWay(t *testing.T) {
 		_, err := others[0].cli().TransferLeadership(ctx, walled.name)
 		return err
 	})
+}
+
+// TestLeaderStaysForOneWalledFollower restarts one follower behind a firewall at the leader. It was marked down
+// meanwhile and cannot register, so no other node asks it for a report.
+func TestLeaderStaysForOneWalledFollower(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f, network := cutFleet(t, 3)
+	f.reachesNewestLevel()
+
+	leader := f.leader()
+	follower := f.others(leader)[0]
+	network.wall(leader, follower)
+	follower.term()
+	awaitStatus(t, "down", namedWithin, f.others(follower), says("node_down", follower.name))
+	follower.start()
+
+	awaitStatus(t, "named", namedWithin, []*node{follower}, says("peer_port_blocked", "cannot reach "+leader.name))
+	must(t, statusHolds(f.nodes, advisesNoRestart))
+	if now := f.leader(); now != leader {
+		t.Errorf("%s has replaced %s", now.name, leader.name)
+	}
 }

@@ -213,7 +213,6 @@ func (p *Port) dialLane(ctx context.Context, l *laneConn, key laneKey, r route) 
 	defer l.dial.Store(nil)
 
 	s, err := p.dialWithin(whole, ctx, r, key.node, calls)
-	p.noteDial(key, err)
 	if err != nil {
 		p.suspect(key.node)
 		return nil, errors.Join(ErrNotSent, err)

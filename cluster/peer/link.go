@@ -41,8 +41,6 @@ type link struct {
 	node string
 	// heard is when a frame last came from the node directly, as the port's uptime; 0 for never.
 	heard atomic.Int64
-	// undialled is when the lane [Core] last failed to get a stream, as the port's uptime; 0 if it has got one since.
-	undialled atomic.Int64
 	// incarnation is that of the last handshake with the node, by any route.
 	incarnation atomic.Uint64
 	// via is that of the state, for callers without the lock; nil for none.

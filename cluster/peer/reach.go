@@ -1,11 +1,6 @@
 package peer
 
-import (
-	"context"
-	"errors"
-	"slices"
-	"time"
-)
+import "context"
 
 // Reach says whether this node can call another one.
 type Reach uint8
@@ -69,28 +64,4 @@ func (p *Port) hasStream(node string, lane Lane) bool {
 	default:
 		return true
 	}
-}
-
-// noteDial records whether the lane [Core] has got a stream. A slow handshake is no fault of the way.
-func (p *Port) noteDial(key laneKey, err error) {
-	l := p.linkTo(key.node)
-	switch {
-	case l == nil || key.lane != Core:
-	case err == nil:
-		l.undialled.Store(0)
-	case !errors.Is(err, ErrSlow):
-		l.undialled.Store(int64(p.uptime()))
-	}
-}
-
-// UndialledWithin returns the nodes to which the lane [Core] has lately failed to open a stream. Unlike [Port.BrokenLinks]
-// it knows that at once, but has no proof that those nodes run.
-func (p *Port) UndialledWithin(d time.Duration) (names []string) {
-	for _, l := range p.allLinks() {
-		if at := time.Duration(l.undialled.Load()); at != 0 && p.uptime()-at < d {
-			names = append(names, l.node)
-		}
-	}
-	slices.Sort(names)
-	return names
 }

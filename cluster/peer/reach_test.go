@@ -45,29 +45,6 @@ func TestCheckReach(t *testing.T) {
 	}
 }
 
-func TestUndialledNodesAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWires(t, "a", "b")
-		want := func(when string, names ...string) {
-			t.Helper()
-			if got := w.port("a").UndialledWithin(time.Minute); !slices.Equal(got, names) {
-				t.Errorf("%s: got %v, want %v", when, got, names)
-			}
-		}
-
-		w.set("a", "b", blocksDials)
-		_ = w.call("a", "b", peer.Core, "echo", nil)
-		want("after a failure", "b")
-		pass(time.Minute)
-		want("much later")
-
-		_ = w.call("a", "b", peer.Core, "echo", nil)
-		w.set("a", "b", intact)
-		_ = w.call("a", "b", peer.Core, "echo", nil)
-		want("after a success")
-	})
-}
-
 func TestANodeThatAnOldStreamReachesIsNotBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires(t, "a", "b", "c")

@@ -106,7 +106,6 @@ func (d *diagnostics) ownReport() diagnosis.Report {
 		Conditions: d.view.conditions(), Clock: d.wallClock(), Links: d.brokenLinks(), Instability: d.instability.Counts(d.cluster.Now()),
 		Clients: map[string]witness.Seen{}, Owners: map[string]silence.Seen{}, // nil would mean that the node cannot tell
 		LacksJoin: d.view.cfg.FoundsClusterIfEmpty(d.cluster.Addrs()), HasUnit: config.IsStartedByUnit(),
-		Undialled: d.cluster.UndialledWithin(diagnosis.UndialledFor),
 	}
 	r.Samples, r.Usual = d.traffic.Recent()
 	if last := d.last.Load(); last != nil && time.Since(last.at) < diagnosis.Window {
@@ -163,6 +162,7 @@ func (d *diagnostics) evidence(ctx context.Context) diagnosis.Evidence {
 		NewestLog:        newestLog,
 		AwaitedVoters:    d.cluster.AwaitedVoters(ctx),
 		GossipedLinks:    d.gossipedLinks(),
+		Unregistered:     d.cluster.UnregisteredNodes(),
 
 		IsSecured: d.cluster.Closed() && d.view.cfg.OpenAPI == "",
 		PeerAddrs: d.peerAddrs(),

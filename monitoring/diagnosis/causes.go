@@ -123,7 +123,7 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "node_down", "node_unreachable":
 		return d.firstFound(id.name, string(PeerPortBlocked), string(LargePacketsLost))
 	case string(fsm.ConditionLogNotApplied):
-		return cmp.Or(d.firstFound(id.name, diskSlow), d.firstFound(d.undialledVoter(id.name), string(PeerPortBlocked)))
+		return cmp.Or(d.firstFound(id.name, diskSlow), d.blockedLeaderOf(id.name))
 	case string(fsm.ConditionStoreFull):
 		return d.firstFound(id.name, string(fsm.ConditionDiskFull))
 	case "key_requests_failing":

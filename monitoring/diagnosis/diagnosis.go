@@ -61,6 +61,8 @@ type Evidence struct {
 	IsSecured bool
 	// PeerAddrs has the address of each member's peer port, by its name.
 	PeerAddrs map[string]string
+	// Unregistered names the nodes that run a newer process than the state has registered.
+	Unregistered []string
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // LinkFault is the way in which a link between two nodes is broken. It is also the code of its finding.
@@ -16,9 +18,6 @@ const (
 	LargePacketsLost    LinkFault = "large_packets_lost"
 	InstancePortBlocked LinkFault = "instance_port_blocked"
 )
-
-// UndialledFor is how long a node reports a failed connection. That outlasts the condition that the failure has caused.
-const UndialledFor = 15 * time.Second
 
 // BrokenLink is an address of a running node that the reporting node cannot reach.
 type BrokenLink struct {
@@ -139,43 +138,20 @@ func (d *diagnosis) unreachedVoters() (names []string) {
 	return names
 }
 
-// undialledVoter returns a voter that may lead, and to which a node has lately failed to connect; "" for none.
-func (d *diagnosis) undialledVoter(node string) string {
-	report := d.Reports[node]
-	if !report.IsRecent(d.Now) {
-		return ""
-	}
-
-	for _, name := range report.Undialled {
-		if n := d.nodeNamed[name]; n != nil && n.isVoter && n.isAlive {
-			return name
-		}
-	}
-	return ""
-}
-
-// undialledHint is the remedy for a node that cannot connect to a running voter; "" for other nodes. A restart would not help.
-func (d *diagnosis) undialledHint(node string) string {
-	voter := d.undialledVoter(node)
-	if voter == "" {
-		return ""
-	}
-	return fmt.Sprintf("check the firewalls and routes from %s to the peer port of node %s, to which it cannot connect", node, voter)
-}
-
-// unregisteredHint is the remedy for a node that is down although it runs, because it cannot call the leader; "" for other nodes.
+// unregisteredHint is the remedy for a node that seems absent, although it has been started again; "" for other nodes.
+// A node that is down is not asked for its report, so its broken links are unknown.
 func (d *diagnosis) unregisteredHint(n *node) string {
-	if !n.isDown() || !n.isAlive {
+	_, wasFull := n.condition(fsm.ConditionDiskFull)
+	if wasFull || !slices.Contains(d.Unregistered, n.name) {
 		return ""
 	}
+	return "it is running, but has not registered: check its log, and the firewalls and routes from it to the leader's peer port"
+}
 
-	hint := d.undialledHint(n.name)
-	if links := d.linksTo(d.Cluster.Leader, PeerPortBlocked); hint == "" && len(links.from) > 0 {
-		links.from = []string{n.name} // a node that is down is not asked for its report
-		hint = links.hint()
+// blockedLeaderOf returns the finding of the leader's peer port if a node cannot reach that, or zero.
+func (d *diagnosis) blockedLeaderOf(node string) identity {
+	if !slices.Contains(d.linksTo(d.Cluster.Leader, PeerPortBlocked).from, node) {
+		return identity{}
 	}
-	if hint == "" {
-		return ""
-	}
-	return "it is running, but has not registered with the leader: " + hint
+	return d.firstFound(d.Cluster.Leader, string(PeerPortBlocked))
 }

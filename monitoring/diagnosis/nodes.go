@@ -23,7 +23,6 @@ type node struct {
 	since      time.Time
 	reason     string
 	isVoter    bool
-	isAlive    bool // gossip or a call has lately shown that its process runs
 	isSick     bool // it is a voter that is alive, but not healthy
 	instances  int  // that have not terminated
 	conditions []fsm.NodeCondition
@@ -89,7 +88,6 @@ func (d *diagnosis) collectNodes() {
 		hasFailedCall := d.FailedAt[m.Name].After(since) && d.Now.Sub(d.FailedAt[m.Name]) <= reportMaxAge
 		isSilent := hasFailedCall && d.Now.Sub(since) >= silentAfter
 		isUnreachable = isUnreachable || (m.Problem != "" && isSilent)
-		n.isAlive = m.Status == "alive"
 		n.isSick = m.Problem != "" && m.Status == "alive" && !isUnreachable
 		if isUnreachable && !n.isDown() {
 			n.state, n.since = client.NodeUnreachable, since
@@ -230,7 +228,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionDiskLow:       {"the disk is almost full", "free space in the data directory of node NODE, or enlarge its disk"},
 	fsm.ConditionDiskFull:      {"the disk is full", "free space in the data directory of node NODE, or enlarge its disk; it resumes by itself"},
 	fsm.ConditionDiskStalled:   {"the disk has stalled", "check the disk and the kernel log of node NODE; to move its work away: paceline node drain NODE"},
-	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and restart it"},
+	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and the firewalls between it and the leader"},
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
 	fsm.ConditionStoreDamaged:  {"its store is damaged", "the store repairs itself from the other replicas; if this lasts, see the log of node NODE"},
 	fsm.ConditionStoreFull:     {"its store cannot grow", "free disk space on node NODE, or enlarge its disk; the store resumes by itself"},
@@ -292,9 +290,6 @@ func nodeCondition(d *diagnosis) {
 			hint := strings.ReplaceAll(texts.hint, "NODE", n.name)
 			if kind == fsm.ConditionStoreDamaged {
 				hint = cmp.Or(d.damageAdvice(n), hint)
-			}
-			if kind == fsm.ConditionLogNotApplied {
-				hint = cmp.Or(d.undialledHint(n.name), d.cutOffHint(n.name), hint)
 			}
 			message := strings.Join(messages, "; ")
 			if keys, disk, isKnown := d.keysOnDisk(n); kind == fsm.ConditionStoreFull && isKnown {

@@ -41,8 +41,6 @@ type Report struct {
 	ClockAhead time.Duration `json:"-"`
 	// Links are the broken ones from this node to others.
 	Links []BrokenLink `json:"links,omitempty"`
-	// Undialled names the nodes to which this one has failed to connect within [UndialledFor].
-	Undialled []string `json:"undialled,omitempty"`
 	// KeysFailingFor is how long key requests at the node have kept going unanswered.
 	KeysFailingFor fsm.Duration `json:"keysFailingFor,omitzero"`
 	// SlowReplicas has, by node, the replicas for which the node's commits keep waiting, with the usual wait.
