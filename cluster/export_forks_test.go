@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -39,6 +41,51 @@ func NewGivesUp() func(leader string) bool {
 	return func(leader string) bool {
 		return g.givesUp(clearance{name: leader}, context.DeadlineExceeded)
 	}
+}
+
+// Comparison is a [forkGuard] of a node with one applied entry, whose calls to n2 end when the test says so.
+type Comparison struct {
+	guard  *forkGuard
+	errors chan error
+}
+
+// NewComparison returns that guard.
+func (f *Fake) NewComparison() Comparison {
+	newHealer(f.p, f, f, nobody{}).applier.apply([]*raft.Log{{Index: 1, Term: 1, Data: (&fsm.Entry{Time: time.Now()}).Encode()}})
+	files := &raftFiles{logs: &logStore{LogStore: raft.NewInmemStore(), snaps: raft.NewInmemSnapshotStore()}}
+	c := Comparison{newForkGuard(f.p, f, files, f), make(chan error)}
+
+	f.Change(func(w *World) {
+		w.Others["n2"].serve = func(ctx context.Context, _ []byte) ([]byte, error) {
+			select {
+			case err := <-c.errors:
+				return nil, err
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	})
+	return c
+}
+
+// Hear passes a heartbeat to the guard.
+func (c Comparison) Hear(leader string, term uint64) {
+	c.guard.clearSoon(leaderID{leader, term})
+	synctest.Wait()
+}
+
+// Fail ends the call to n2.
+func (c Comparison) Fail(err error) {
+	c.errors <- err
+	synctest.Wait()
+}
+
+// Yields reports whether the node would ask for no votes.
+func (c Comparison) Yields(isOrdered bool) bool { return c.guard.yields(isOrdered) }
+
+// Follows reports whether Raft may hear a leader.
+func (c Comparison) Follows(leader string, term uint64) bool {
+	return c.guard.isCleared(leaderID{leader, term})
 }
 
 // KeepFork records the node's last applied entry as lost, like releases up to 0.7.0.

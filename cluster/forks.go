@@ -298,10 +298,12 @@ func (g *forkGuard) yieldTo(leader clearance) (end func()) {
 }
 
 // yields reports whether this node leaves elections to others, because its state has lost changes or is being compared.
-// For a kept fork that is bounded too: only nodes of its own history may be left.
-func (g *forkGuard) yields() bool {
+// For a kept fork that is bounded too: only nodes of its own history may be left. An order to campaign overrides
+// only a comparison that cannot be sent, because a leader that cannot be called hands over in that way.
+func (g *forkGuard) yields(isOrdered bool) bool {
 	until := g.yieldsUntil.Load()
-	isComparing := until != nil && time.Now().Before(*until) && !g.isUndialled.Load()
+	isExcused := isOrdered && g.isUndialled.Load()
+	isComparing := until != nil && time.Now().Before(*until) && !isExcused
 	return isComparing || g.isSuspended() || (time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0)
 }
 

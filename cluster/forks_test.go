@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/cluster/safeguard"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
@@ -380,6 +381,51 @@ func TestFailedComparisonsCountPerLeader(t *testing.T) {
 		<-time.After(time.Minute)
 		if !givesUp("n2") {
 			t.Error("the node never follows a leader that it cannot call")
+		}
+	})
+}
+
+// Two losers of a fork must not depose the winner because their first dial has failed.
+func TestComparingNodeCampaignsOnlyIfOrderedAndUndialled(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		c := f.NewComparison()
+		c.Hear("n2", 5)
+		c.Fail(context.DeadlineExceeded)
+		c.Hear("n2", 5)
+		if !c.Yields(true) {
+			t.Error("the node campaigns although the leader may only be slow")
+		}
+
+		c.Fail(peer.ErrNotSent)
+		c.Hear("n2", 5)
+		if !c.Yields(false) {
+			t.Error("the node campaigns without an order")
+		}
+		if c.Yields(true) {
+			t.Error("the node ignores the order of a leader that it cannot dial")
+		}
+	})
+}
+
+func TestInterruptedComparisonClearsNoLeader(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		c := f.NewComparison()
+		c.Hear("n2", 5)
+		c.Fail(peer.ErrNotSent)
+		c.Hear("n2", 5)
+		<-time.After(6 * time.Second) // one more failure would end the attempts
+
+		c.Hear("n3", 4)
+		if !c.Yields(false) {
+			t.Fatal("an earlier leader has ended the comparison")
+		}
+
+		c.Hear("n3", 6)
+		if c.Yields(false) {
+			t.Error("a later leader has not ended the comparison")
+		}
+		if c.Follows("n2", 5) || c.Follows("n3", 6) {
+			t.Error("the node follows without a comparison")
 		}
 	})
 }

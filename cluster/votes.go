@@ -11,7 +11,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.allowsVote(req) || t.forks.yields() || t.raft.status().isAside {
+	if !t.allowsVote(req) || t.forks.yields(req.LeadershipTransfer) || t.raft.status().isAside {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
@@ -26,7 +26,7 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.allowsVote(req) || t.forks.yields() || t.raft.status().isAside {
+	if !t.allowsVote(req) || t.forks.yields(false) || t.raft.status().isAside {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
