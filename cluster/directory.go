@@ -86,6 +86,7 @@ type peerRow struct {
 
 	// linkNotice is that of the last response of this incarnation to a probe.
 	linkNotice string
+	lastCall   routineCall
 }
 
 // directory is the node's address book. A name belongs to the process with the
@@ -172,6 +173,15 @@ func (d *directory) seen(name string) {
 	d.mu.Lock()
 	if row := d.rows[name]; row != nil {
 		row.heard = now
+	}
+	d.mu.Unlock()
+}
+
+// called records a node's routine call.
+func (d *directory) called(name string, call routineCall) {
+	d.mu.Lock()
+	if row := d.rows[name]; row != nil {
+		row.lastCall = call
 	}
 	d.mu.Unlock()
 }

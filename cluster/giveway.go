@@ -54,7 +54,7 @@ func (f *failover) reachPeriod() time.Duration { return f.cfg.Timing.PeerTimeout
 func (f *failover) findSuccessor(ctx context.Context) string {
 	began, term, voters := time.Now(), f.raft.status().term, f.raft.servers().voters()
 	others, quorum := without(voters, f.cfg.Name), len(voters)/2+1
-	if len(others) < quorum || f.replica.State().Level() < fsm.LevelLoad {
+	if f.countQuiet(others) < quorum || f.replica.State().Level() < fsm.LevelLoad {
 		return ""
 	}
 
@@ -72,6 +72,33 @@ func (f *failover) findSuccessor(ctx context.Context) string {
 		return ""
 	}
 	return fit[0]
+}
+
+// routineCall is a node's request for a digest. Each node sends those to all voters, on the stream that its writes use.
+type routineCall struct {
+	// overdueAt is when the next one should have arrived.
+	overdueAt   time.Time
+	streamEnded <-chan struct{}
+}
+
+// isCurrent reports whether the call still shows that its sender reaches this node.
+func (c routineCall) isCurrent() bool {
+	select {
+	case <-c.streamEnded:
+		return false
+	default:
+		return time.Now().Before(c.overdueAt)
+	}
+}
+
+// countQuiet returns how many of some voters have not called this node lately. A healthy cluster has none, and so needs no questions.
+func (f *failover) countQuiet(voters []string) (n int) {
+	for _, name := range voters {
+		if row, _ := f.dir.get(name); !row.lastCall.isCurrent() {
+			n++
+		}
+	}
+	return n
 }
 
 // askReach asks some voters whether they can call this node, and which of the named nodes they can dial.

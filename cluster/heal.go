@@ -53,7 +53,7 @@ func newHealer(p *process, r raftMender, peers stateSource, s settler) *healer {
 // the same index. Replicas that applied the same log are equal. A node that
 // differs has read damaged memory or disk, and must not answer.
 func (h *healer) watchDigests(ctx context.Context) {
-	for async.Sleep(ctx, h.digestPause()) {
+	for async.Sleep(ctx, async.Jitter(h.digestPause())) {
 		if h.isComparable() {
 			h.compareDigests(ctx)
 		}
@@ -64,13 +64,13 @@ func (h *healer) watchDigests(ctx context.Context) {
 // may be of another history. Two losers of a fork would outvote the winner, whose state would be replaced without being saved.
 func (h *healer) isComparable() bool { return h.replica.Halted() == nil && h.self.role().isConfirmed() }
 
-// digestPause returns the time until the next comparison.
+// digestPause returns the mean time between two comparisons.
 func (h *healer) digestPause() time.Duration {
 	mean := h.cfg.Timing.Digest
 	if h.raft.servers().isLarge() {
 		mean *= largeDigestSlowdown
 	}
-	return async.Jitter(mean)
+	return mean
 }
 
 // compareDigests compares this node's state with that of the other nodes at the same
@@ -190,8 +190,10 @@ func (h *healer) digestPeers() []string {
 	return slices.Concat(voters, others)[:max(len(voters), min(len(voters)+len(others), maxDigestPeers))]
 }
 
-// serveDigest returns this node's digest at an index, or nothing.
-func (h *healer) serveDigest(_ context.Context, req []byte) ([]byte, error) {
+// serveDigest returns this node's digest at an index, or nothing. The call also shows that its sender reaches this node.
+func (h *healer) serveDigest(ctx context.Context, req []byte) ([]byte, error) {
+	h.dir.called(peer.CallerFrom(ctx).From, routineCall{overdueAt: time.Now().Add(2 * h.digestPause()), streamEnded: ctx.Done()})
+
 	index, n := binary.Uvarint(req)
 	if n <= 0 {
 		return nil, errMalformed

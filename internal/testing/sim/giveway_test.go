@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -96,6 +97,39 @@ func TestWalledLeaderGivesWay(t *testing.T) {
 	}
 }
 
+// After a power cut, the leader does not see the followers' streams end.
+func TestWalledLeaderGivesWayAfterQuickRestarts(t *testing.T) {
+	for _, isSilent := range []bool{false, true} {
+		t.Run(fmt.Sprint("silent=", isSilent), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t, 1, 3)
+				walled, others := f.settle(fsm.NewestLevel)
+				f.wall(walled)
+				for _, h := range others {
+					async.Sleep(t.Context(), time.Second)
+					h.kill(isSilent)
+					h.start()
+				}
+				f.awaitSuccessor(walled, others)
+			})
+		})
+	}
+}
+
+func TestHealthyLeaderAsksNoQuestions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, 3)
+		leader, others := f.settle(fsm.NewestLevel)
+		for _, h := range others {
+			h.node().Handle("raft.reach", func(context.Context, []byte) ([]byte, error) {
+				t.Error("the leader has asked", h.name)
+				return nil, nil
+			})
+		}
+		f.expectStays(leader)
+	})
+}
+
 // The node that has given way stays current if the next leader can dial it, so it could win each later election.
 func TestWalledNodeDoesNotCampaign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -180,6 +214,16 @@ func TestLeaderStays(t *testing.T) {
 			async.Sleep(f.t.Context(), 12*time.Second)
 			others[1].kill(false)
 			others[1].change(func() { others[1].cfg.Storage = sim.NewDisk() })
+			others[1].start()
+		}},
+		"only a reverted follower has stored the last write": {voters: 3, fault: func(f *fleet, leader *host, others []*host) {
+			image := others[1].disk.Image()
+			f.wall(leader)
+			f.restartAtOnce(others[0]) // it accepts no entries while it tries to compare its log
+			async.Sleep(f.t.Context(), time.Second)
+			f.must(leader.write())
+			others[1].kill(false)
+			others[1].disk.Revert(image)
 			others[1].start()
 		}},
 		"a follower's disk is full": {voters: 3, fault: func(f *fleet, leader *host, others []*host) {
