@@ -91,7 +91,7 @@ func (c routineCall) isCurrent() bool {
 	}
 }
 
-// countQuiet returns how many of some voters have not called this node lately. A healthy cluster has none, and so needs no questions.
+// countQuiet returns how many of some voters have not called this node lately. A small, healthy cluster has none.
 func (f *failover) countQuiet(voters []string) (n int) {
 	for _, name := range voters {
 		if row, _ := f.dir.get(name); !row.lastCall.isCurrent() {

@@ -53,7 +53,7 @@ func newHealer(p *process, r raftMender, peers stateSource, s settler) *healer {
 // the same index. Replicas that applied the same log are equal. A node that
 // differs has read damaged memory or disk, and must not answer.
 func (h *healer) watchDigests(ctx context.Context) {
-	for async.Sleep(ctx, async.Jitter(h.digestPause())) {
+	for async.Sleep(ctx, h.digestPause()) {
 		if h.isComparable() {
 			h.compareDigests(ctx)
 		}
@@ -64,13 +64,13 @@ func (h *healer) watchDigests(ctx context.Context) {
 // may be of another history. Two losers of a fork would outvote the winner, whose state would be replaced without being saved.
 func (h *healer) isComparable() bool { return h.replica.Halted() == nil && h.self.role().isConfirmed() }
 
-// digestPause returns the mean time between two comparisons.
+// digestPause returns the time until the next comparison.
 func (h *healer) digestPause() time.Duration {
 	mean := h.cfg.Timing.Digest
 	if h.raft.servers().isLarge() {
 		mean *= largeDigestSlowdown
 	}
-	return mean
+	return async.Jitter(mean)
 }
 
 // compareDigests compares this node's state with that of the other nodes at the same
@@ -192,7 +192,7 @@ func (h *healer) digestPeers() []string {
 
 // serveDigest returns this node's digest at an index, or nothing. The call also shows that its sender reaches this node.
 func (h *healer) serveDigest(ctx context.Context, req []byte) ([]byte, error) {
-	h.dir.called(peer.CallerFrom(ctx).From, routineCall{overdueAt: time.Now().Add(2 * h.digestPause()), streamEnded: ctx.Done()})
+	h.dir.called(peer.CallerFrom(ctx).From, routineCall{overdueAt: time.Now().Add(2 * h.cfg.Timing.Digest), streamEnded: ctx.Done()})
 
 	index, n := binary.Uvarint(req)
 	if n <= 0 {

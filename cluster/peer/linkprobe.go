@@ -223,7 +223,7 @@ func (p *Port) echo(r route, node string, limit time.Duration) error {
 
 	_, err = c.call(ctx, methodEcho, make([]byte, largeProbe))
 	if _, isRefusal := errors.AsType[*fsm.Error](err); isRefusal {
-		return nil // an earlier release has read it
+		return nil // a node that refuses the call has read it too
 	}
 	if err != nil && ctx.Err() != nil {
 		return errNoEcho

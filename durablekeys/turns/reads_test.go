@@ -200,3 +200,17 @@ func TestOverlappingSnapshotsLetAShortDiskBeCompacted(t *testing.T) {
 		}
 	})
 }
+
+func TestATurnBeginsAgainIfAFullDiskDropsItsSnapshot(t *testing.T) {
+	withQuestions(t, func(_ *testing.T, w *world, p *scripted) {
+		w.post("a", replying(`{"values": {"items/1": "`+largeText+`"}}`))
+		pass(time.Second)
+		result := w.begin("GET", "a", `{"seconds": 10, "reads": [`+allItems+`]}`)
+		w.Until("the first run has begun", func() bool { return len(p.readingRuns("a")) > 0 })
+
+		w.post("a", replying(`{"values": {"items/1": 2}}`))
+		w.freeDisk.Store(90 * mib)
+		w.erase()
+		w.want(<-result, `200 [{"values":{"items/1":2},"more":false}]`)
+	})
+}

@@ -69,6 +69,9 @@ type Snapshot interface {
 	Release()
 }
 
+// ErrSnapshotDropped is the error of [Snapshot.Read] if a disk that is about to be full has dropped a value. The turn begins again.
+var ErrSnapshotDropped = errConflict
+
 // Lead identifies one node's unbroken time as the leader of a shard. Its uncommitted entries last as long.
 type Lead struct {
 	// Opening distinguishes the times that the store has opened its disk.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/durablekeys/entries"
+	"github.com/pacelinehq/paceline/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -25,6 +26,7 @@ func (e *engine) snapshotOf(s *shard) turnSnapshot {
 // Read implements [turns.Snapshot].
 func (s turnSnapshot) Read(ctx context.Context, run func(entries.Values) error) error {
 	loads := s.values.Begin(s.shard)
+	loads.IsFrozen = true
 	value := &lazyValue{loads: loads}
 	scan := entries.Scanner(func(span logged.Span, yield func(string, entries.LazyValue) bool) {
 		s.content.ScanSpan(span, func(i item) bool {
@@ -38,7 +40,12 @@ func (s turnSnapshot) Read(ctx context.Context, run func(entries.Values) error) 
 		if loads.IsComplete() {
 			return err
 		}
-		if err := loads.Load(ctx); err != nil {
+
+		err = loads.Load(ctx)
+		if logged.IsDropped(err) {
+			return turns.ErrSnapshotDropped
+		}
+		if err != nil {
 			return explain(err)
 		}
 	}

@@ -23,6 +23,9 @@ const (
 //
 // A run that has lacked a value is void, and its caller must discard all its results. A nil Reads is for a table without spots.
 type Reads struct {
+	// IsFrozen says that the runs read a frozen table, in which a dropped value gets no new spot.
+	IsFrozen bool
+
 	reader *Reader
 	shard  Shard
 
@@ -102,7 +105,7 @@ func (r *Reads) Load(ctx context.Context) error {
 			r.loaded[spot] = result.text
 		case IsLost(result.err):
 			r.lost[spot] = result.err
-		case !errors.Is(result.err, errDropped): // the cleaner has moved such a value, and the next run finds its new spot
+		case !errors.Is(result.err, errDropped), r.IsFrozen: // the cleaner has moved such a value, and the next run finds its new spot
 			return result.err
 		}
 	}
