@@ -53,7 +53,7 @@ func (x *exchange) deliver() (status int, err error) {
 		}
 
 		if x.shard.isQuestion() {
-			x.recordQuestion(a)
+			x.recordQuestion(a, took)
 		}
 		if x.isTurnSuperseded(a.status) {
 			a = keyAttempt{outcome: retry.Superseded, err: errSuperseded}

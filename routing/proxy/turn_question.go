@@ -33,7 +33,11 @@ func (c *comparedVersions) readQuestions(now time.Duration) *shardtrial.Reading 
 }
 
 // recordQuestion counts the attempt of a question at x.up.
-func (x *exchange) recordQuestion(a keyAttempt) {
+func (x *exchange) recordQuestion(a keyAttempt, took time.Duration) {
+	if a.status != 0 { // no other proxy counts it for the group, as a client's does for a request
+		x.t.stats.count(a.status, took)
+	}
+
 	switch {
 	case a.status != 0 && a.status < http.StatusInternalServerError:
 		x.countQuestion(func(m *shardtrial.Meter, a shardtrial.Attempt) { m.Serve(a) })

@@ -53,6 +53,11 @@ func TestAQuestionCountsAsARequestOfTheAskedGroup(t *testing.T) {
 		if got := f.trialFinding(); (got.Failing == "n") != hasFailed || got.HasServed == hasFailed {
 			t.Errorf("%s: the trial has found %+v", reply, got)
 		}
+		f.p.Counts(func(_, instance string, count proxy.Count) {
+			if instance == "" && (count.Requests != 16 || (count.Errors == 16) != hasFailed) {
+				t.Errorf("%s: the group has %+v", reply, count)
+			}
+		})
 		if got := f.p.Arrivals("web"); got != 16 {
 			t.Errorf("%s: %d requests have arrived, and the autoscaler would miss the others", reply, got)
 		}

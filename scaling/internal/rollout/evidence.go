@@ -73,8 +73,8 @@ func (e evidence) verdict(g *group.Group) verdict {
 		return verdict{reason: fmt.Sprintf("the new version failed %s, and %s handled them when it got the keys back", e.Failed, g.Rollout.FromName())}
 	}
 	if e.isOfQuestions {
-		return verdict{reason: fmt.Sprintf("the new version failed or refused at least %d questions of other keys, and %s answered when it got the keys back",
-			e.Failures, g.Rollout.FromName())}
+		return verdict{reason: fmt.Sprintf("the new version failed or refused at least %d questions of other keys, and %s answered when it got the keys back"+
+			"; check that it has `questions` in its handles", e.Failures, g.Rollout.FromName())}
 	}
 
 	failed := fsm.Measurement{Requests: uint64(e.Failures), Errors: uint64(e.Failures)}

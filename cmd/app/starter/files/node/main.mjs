@@ -17,7 +17,7 @@ function refuseLoss(name, value) {
   const given = this[name] instanceof Date ? this[name].getTime() : value
   const isDropped = ['undefined', 'function', 'symbol'].includes(typeof given)
   if (isDropped || (typeof given === 'number' && !Number.isFinite(given))) {
-    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; give it a value or null, or leave it out`)
+    throw new TypeError(`${name ? `"${name}" in the reply` : 'the reply'} is ${String(given)}; check the lookup or the return that gives it`)
   }
   return value
 }
