@@ -209,7 +209,7 @@ func TestHeldUpgradeKeepsLargeValues(t *testing.T) {
 	f.fill()
 	stopWriters := f.ledger.startWriters(f.nodes)
 	f.ledger.awaitWrites()
-	f.run("durable erase values spare") // which must record nothing that the release cannot read
+	f.run("durable erase values spare --allow-missing") // which must record nothing that the release cannot read
 
 	for _, n := range f.nodes {
 		n.term()
