@@ -192,14 +192,14 @@ func (s *story) allReady(ctx context.Context) error {
 // declare applies a template, a group with the default set of policies, and a keyspace.
 func (s *story) declare(ctx context.Context) error {
 	s.chapter(fmt.Sprintf("Create a group of 2 to 7 instances with sticky sessions and --scale-on requests=10, and a keyspace of %d shards", failoverShards))
-	if err := s.declareGroup(ctx, 0.2, 7); err != nil {
+	if err := s.declareGroup(ctx, 0.2, 7, fsm.Stickiness{Strategy: fsm.StickyTable}); err != nil {
 		return err
 	}
 	return s.writeKeys(ctx, fsm.Keyspace{Name: keyspaceName, Shards: failoverShards}, failoverKeys)
 }
 
 // declareGroup creates the group, whose instances reserve so many cores, and waits for the first two.
-func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int) error {
+func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int, stickiness fsm.Stickiness) error {
 	c := s.fleet.client
 	at := time.Now()
 	_, err := c.PutTemplate(ctx, fsm.Template{
@@ -214,7 +214,7 @@ func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int) erro
 	}
 	if _, err := c.PutGroup(ctx, fsm.Group{
 		Name: groupName, Template: groupName, MinSize: 2, MaxSize: maxSize, Desired: 2,
-		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}},
+		Service: &fsm.Service{Stickiness: stickiness},
 		Scaling: fsm.Scaling{Shrink: fsm.Restraint{Window: new(fsm.Duration(4 * time.Second))}}, // nobody watches for ten minutes
 	}, client.ScaleOn("requests=10")); err != nil {
 		return err

@@ -85,7 +85,8 @@ func (s *story) declarePool(ctx context.Context) error {
 		return err
 	}
 
-	if err := s.declareGroup(ctx, poolInstanceCPU, poolMaxInstances); err != nil {
+	// Sticky sessions would keep the load on the first instances, and the autoscaler would then stop adding more.
+	if err := s.declareGroup(ctx, poolInstanceCPU, poolMaxInstances, fsm.Stickiness{}); err != nil {
 		return err
 	}
 	return s.writeKeys(ctx, fsm.Keyspace{Name: keyspaceName, Shards: poolShards}, poolKeys)
